@@ -8,7 +8,7 @@
 //! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
-//! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
+//! | `replica`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
 //! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
@@ -38,6 +38,7 @@ mod route_feed;
 mod run;
 mod session;
 mod sessions;
+mod standing;
 mod table;
 mod walk;
 
@@ -51,3 +52,4 @@ pub use records::{Buffer, Records, Root, Trigger};
 pub use replica::{Output, Replica, ReplicaMetrics};
 pub use request::Batch;
 pub use sessions::Sessions;
+pub use standing::standings;

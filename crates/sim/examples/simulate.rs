@@ -1,89 +1,74 @@
-//! `make sim`, or `simulate [--seed N] [--seeds COUNT] [--steps MS]`: runs seeds of the simulation. Prints the trace of a run that fails, and
-//! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
-//! sessions are on disk. In those from 12884901888 on a host dies for good and nodes stop in order.
-//! In seeds from 4563402752 on nodes evict clients and push their sessions.
-//! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts, from 17196646400 on
-//! with operator stories, and from 17448304640 on with two nodes that may go on alone. Each of these plus 4294967296 has a sink
-//! with `at_least_once`. Seeds from 34359738368 on are those of the pipeline of a sink.
+//! `make sim`: runs seeds of the simulation on all cores. A single seed that fails prints its trace. `src/seeds.rs` has the kinds of runs.
 
+use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 
-const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS]
-  --seed N       the first seed (0)
+use sim::quorum::check::EXPECTED_FAILURES;
+
+const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--check NAME]...
+  --seed N       the first seed; without it, seeds of each kind of run
   --seeds COUNT  how many (1 with --seed, else 200)
-  --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)";
+  --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
+  --check NAME   switches on a check that is expected to fail, or `all` of them:";
+/// A range of seeds ends after so many failures.
+const FAILURES_MAX: u64 = 10;
+
+struct Options {
+    seed: Option<u64>,
+    seeds: Option<u64>,
+    chaos: u64,
+    checks: Vec<&'static str>,
+}
 
 fn main() -> ExitCode {
-    let (mut seed, mut seeds, mut chaos) = (None, None, sim::CHAOS);
-    let mut args = std::env::args().skip(1);
-    while let Some(arg) = args.next() {
-        let value = args.next().and_then(|text| text.parse().ok());
-        match (arg.as_str(), value) {
-            ("--seed", Some(value)) => seed = Some(value),
-            ("--seeds", Some(value)) => seeds = Some(value),
-            ("--steps", Some(value)) => chaos = value,
-            _ => {
-                eprintln!("{USAGE}");
-                return ExitCode::FAILURE;
-            }
-        }
-    }
-    let count = seeds.unwrap_or(if seed.is_some() { 1 } else { 200 });
-    let first: u64 = seed.unwrap_or(0);
-    if first >= sim::DELIVERY {
-        return delivery(first..first.saturating_add(count), chaos);
-    }
-    if seed.is_none() && delivery(sim::DELIVERY..sim::DELIVERY + 10 * count, chaos) != ExitCode::SUCCESS {
+    let Some(options) = parse(std::env::args().skip(1)) else {
+        eprintln!("{USAGE}");
+        EXPECTED_FAILURES.iter().for_each(|expected| eprintln!("                 {}", expected.check));
         return ExitCode::FAILURE;
+    };
+    let count = options.seeds.unwrap_or(if options.seed.is_some() { 1 } else { 200 });
+    if count > 1 {
+        // The report of a failure has the message of a panic.
+        std::panic::set_hook(Box::new(|_| {}));
     }
-    if first >= sim::QUORUM {
-        return quorum(first..first.saturating_add(count), chaos);
-    }
-    let fails = |first: u64| quorum(first..first + 5 * count, chaos) != ExitCode::SUCCESS;
-    let kinds = [sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS];
-    if seed.is_none() && kinds.into_iter().any(|first| fails(first) || fails(first + sim::WITH_SINK)) {
-        return ExitCode::FAILURE;
-    }
-    // The failure report contains the message of a panic.
-    std::panic::set_hook(Box::new(|_| {}));
-    // Unless the caller names a seed, a quarter as many runs of each other kind are added.
-    let more = if seed.is_none() { count / 4 } else { 0 };
-    for seed in (first..first.saturating_add(count))
-        .chain(sim::EXCLUSIVE..sim::EXCLUSIVE + more)
-        .chain(sim::EVACUATIONS..sim::EVACUATIONS + more)
-        .chain(sim::STORED..sim::STORED + more)
-        .chain(sim::OPERATIONS..sim::OPERATIONS + more)
-    {
-        match sim::run(seed, chaos) {
-            Ok(counts) if count == 1 => println!("seed {seed}: holds; {counts:?}"),
-            Ok(_) => {}
-            Err(failure) => {
-                println!("{failure}");
-                return ExitCode::FAILURE;
-            }
-        }
-    }
-    println!(
-        "{count} seeds from {first} on hold, {more} from each of {:?} on",
-        [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS]
-    );
-    ExitCode::SUCCESS
+    let ranges = options.seed.map_or_else(|| all_kinds(count), |first| vec![(first, count)]);
+    let failed: u64 =
+        ranges.into_iter().map(|(first, count)| run_all(first..first.saturating_add(count), &options)).sum();
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs seeds of the pipeline of a sink, up to the first that fails.
-fn delivery(seeds: std::ops::Range<u64>, chaos: u64) -> ExitCode {
-    let fails = |seed: &u64| std::panic::catch_unwind(|| sim::delivery::run(*seed, chaos)).is_err();
-    if let Some(seed) = seeds.clone().find(fails) {
-        println!("repeat with: make sim SEED={seed}");
-        return ExitCode::FAILURE;
+fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
+    let mut options = Options { seed: None, seeds: None, chaos: sim::CHAOS, checks: Vec::new() };
+    while let Some(name) = args.next() {
+        let value = args.next()?;
+        match name.as_str() {
+            "--seed" => options.seed = Some(value.parse().ok()?),
+            "--seeds" => options.seeds = Some(value.parse().ok()?),
+            "--steps" => options.chaos = value.parse().ok()?,
+            "--check" => {
+                let names = EXPECTED_FAILURES.iter().map(|expected| expected.check);
+                let named: Vec<_> = names.filter(|check| value == "all" || value == *check).collect();
+                options.checks.extend(Some(named).filter(|named| !named.is_empty())?);
+            }
+            _ => return None,
+        }
     }
-    println!("{} seeds from {} on hold", seeds.end - seeds.start, seeds.start);
-    ExitCode::SUCCESS
+    Some(options)
 }
 
-/// The sums of the seeds of [`quorum`] that have ended.
+/// The first seed of each kind of run, and the number of its seeds.
+fn all_kinds(count: u64) -> Vec<(u64, u64)> {
+    let quorum =
+        [sim::QUORUM, sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS, sim::QUORUM_CROWDS];
+    let quorum = quorum.into_iter().flat_map(|first| [(first, count), (first + sim::WITH_SINK, count)]);
+    let others =
+        [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS].map(|first| (first, count / 4));
+    quorum.chain([(0, count), (sim::DELIVERY, 10 * count)]).chain(others).collect()
+}
+
+/// The sums of the seeds that have ended.
 #[derive(Default)]
 struct Totals {
     seeds: u64,
@@ -92,24 +77,25 @@ struct Totals {
     failed: u64,
 }
 
-/// Runs seeds of sessions on a quorum of disks on all cores, until ten have failed. A single one prints its trace.
-fn quorum(seeds: std::ops::Range<u64>, chaos: u64) -> ExitCode {
-    let (first, count) = (seeds.start, seeds.end - seeds.start);
+/// Returns the number of seeds that have failed.
+fn run_all(seeds: Range<u64>, options: &Options) -> u64 {
+    let (first, is_single) = (seeds.start, seeds.end - seeds.start == 1);
     let shared = Mutex::new((seeds, Totals::default()));
     let lock = || shared.lock().expect("no seed runs with the lock");
     let next = || lock().0.next();
     let work = || {
         while let Some(seed) = next() {
-            let outcome = std::panic::catch_unwind(|| sim::quorum::run(seed, chaos, count == 1));
+            let outcome = run(seed, options, is_single);
             let (left, Totals { seeds, faults, acknowledged, failed }) = &mut *lock();
             *seeds += 1;
-            if let Ok(counts) = outcome {
-                (*faults, *acknowledged) = (*faults + counts.faults, *acknowledged + counts.acknowledged);
-            } else {
-                println!("repeat with: make sim SEED={seed}");
-                *failed += 1;
+            match outcome {
+                Ok(counts) => (*faults, *acknowledged) = (*faults + counts.0, *acknowledged + counts.1),
+                Err(report) => {
+                    println!("{report}");
+                    *failed += 1;
+                }
             }
-            if *failed == 10 {
+            if *failed == FAILURES_MAX {
                 left.end = left.start;
             }
             if *seeds % 1_000 == 0 || first + *seeds == left.end {
@@ -121,5 +107,23 @@ fn quorum(seeds: std::ops::Range<u64>, chaos: u64) -> ExitCode {
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| (0..cores).for_each(|_| _ = scope.spawn(work)));
-    if lock().1.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    lock().1.failed
+}
+
+/// Returns the numbers of faults and of acknowledged messages, or the report of a failure.
+fn run(seed: u64, Options { chaos, checks, .. }: &Options, is_single: bool) -> Result<(u64, u64), String> {
+    let report = |failure: Box<sim::Failure>| if is_single { failure.to_string() } else { failure.summary() };
+    let show = |counts: &dyn std::fmt::Debug| is_single.then(|| println!("seed {seed} holds: {counts:?}"));
+    if seed >= sim::DELIVERY {
+        let outcome = std::panic::catch_unwind(|| sim::delivery::run(seed, *chaos));
+        outcome.map(|_| (0, 0)).map_err(|_| format!("repeat with: make sim SEED={seed}"))
+    } else if seed >= sim::QUORUM {
+        let counts = sim::quorum::run(seed, *chaos, checks).map_err(report)?;
+        show(&counts);
+        Ok((counts.faults, counts.acknowledged))
+    } else {
+        let counts = sim::run(seed, *chaos).map_err(report)?;
+        show(&counts);
+        Ok((counts.faults, counts.acknowledged))
+    }
 }

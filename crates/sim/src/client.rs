@@ -58,6 +58,23 @@ pub enum ClientEvent {
     Disconnected(Reason),
 }
 
+/// The will of a client, with QoS 1.
+#[derive(Clone, Debug)]
+pub struct LastWill {
+    pub topic: String,
+    pub payload: &'static [u8],
+    pub retain: bool,
+    /// Needs MQTT 5.0.
+    pub delay_secs: u32,
+}
+
+impl LastWill {
+    /// A will that is neither retained nor delayed.
+    pub fn plain(topic: String) -> LastWill {
+        LastWill { topic, payload: b"will", retain: false, delay_secs: 0 }
+    }
+}
+
 pub struct Client {
     pub id: String,
     pub version: Version,
@@ -65,7 +82,9 @@ pub struct Client {
     pub persistent: bool,
     /// The session outlives the current connection. Before 5.0 a clean session does not.
     pub keeps_session: bool,
-    pub will: bool,
+    /// The expiry of a persistent session with MQTT 5.0.
+    pub expiry_secs: u32,
+    pub will: Option<LastWill>,
     /// The client acknowledges no message.
     pub is_busy: bool,
     pub conn: Option<Connection>,
@@ -79,13 +98,14 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(id: String, version: Version, persistent: bool, will: bool) -> Self {
+    pub fn new(id: String, version: Version, persistent: bool) -> Self {
         Self {
             id,
             version,
             persistent,
             keeps_session: false,
-            will,
+            expiry_secs: 100_000,
+            will: None,
             is_busy: false,
             conn: None,
             pending: VecDeque::new(),
@@ -124,15 +144,18 @@ impl Client {
         self.requests.clear();
         let mut list = Vec::new();
         if self.persistent && self.version.is_v5() {
-            Property::SessionExpiry(100_000).write(&mut list);
+            Property::SessionExpiry(self.expiry_secs).write(&mut list);
         }
-        let topic = format!("w/{}", self.id);
-        let will = self.will.then_some(Will {
-            topic: &topic,
-            payload: b"will",
+        let mut will_list = Vec::new();
+        if let Some(LastWill { delay_secs: delay @ 1.., .. }) = self.will {
+            Property::WillDelay(delay).write(&mut will_list);
+        }
+        let will = self.will.as_ref().map(|will| Will {
+            topic: &will.topic,
+            payload: will.payload,
             qos: QoS::AtLeastOnce,
-            retain: false,
-            properties: Properties::NONE,
+            retain: will.retain,
+            properties: Properties::trusted(&will_list),
         });
         let connect = Connect {
             version: self.version,

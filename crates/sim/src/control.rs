@@ -7,6 +7,7 @@ use broker::Ticket;
 use broker::exclusive::{Effect, Exclusive, RoundId};
 use broker::holders::Holders;
 use broker::registry::Absence;
+use broker::replicated::Notices;
 use broker::retained::Retained;
 use broker::routes::{Change, Destination, GroupCount, Interest};
 use cluster::replica::{Buckets, Clock, Origin};
@@ -46,6 +47,15 @@ pub type DiskRecord = (Vec<u8>, Stamp, Option<Vec<u8>>);
 /// A position on an outgoing lane: own shard, slot of the peer, number of frames.
 pub type LanePosition = (usize, u16, u64);
 
+/// Notices of the replica, which the trace does not show.
+pub struct TracedNotices(pub Notices);
+
+impl std::fmt::Debug for TracedNotices {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("…")
+    }
+}
+
 /// Messages of control to a shard, in order.
 #[derive(Debug)]
 pub enum ShardMessage {
@@ -54,6 +64,7 @@ pub enum ShardMessage {
     Exclusive { ticket: Ticket, granted: Vec<bool> },
     ExclusiveEnded { ticket: Ticket, filter: String },
     Stored(Ticket),
+    Notices(TracedNotices),
     Handoff { from: Destination, bytes: TracedBytes },
     PeerClaim { peer: Destination, client: String, stamp: Stamp },
     PeerRelease { peer: Destination, client: String },

@@ -170,7 +170,7 @@ impl Operations {
 fn join(world: &mut World, host: usize, is_persistent: bool, filter: Option<&str>) -> usize {
     let client = world.clients.len();
     let version = if world.rng.random() { Version::V5 } else { Version::V311 };
-    world.clients.push(Client::new(format!("c{client}"), version, is_persistent, false));
+    world.clients.push(Client::new(format!("c{client}"), version, is_persistent));
     world.oracle.sessions.push(Session::default());
     world.connect(client, host, false);
     world.run_until(world.now + 100);

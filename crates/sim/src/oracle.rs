@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster::{ClusterId, Stamp};
 use mqtt::QoS;
 
+use crate::violation::Violation;
+
 /// The node that received a PUBLISH, in one run of its process.
 #[derive(Debug, Clone, Copy)]
 pub struct Receipt {
@@ -106,7 +108,7 @@ pub struct Oracle {
     pub disturbed_at: u64,
     /// See [`crate::world::World::keeps_sessions`].
     pub keeps_sessions: bool,
-    pub violation: Option<String>,
+    pub violation: Option<Violation>,
     pub counts: Counts,
 }
 
@@ -145,8 +147,8 @@ impl Oracle {
     }
 
     /// Records the first violation of a check.
-    pub fn violate(&mut self, check: &str, what: String) {
-        self.violation.get_or_insert(format!("{check}: {what}"));
+    pub fn violate(&mut self, check: &'static str, what: String) {
+        self.violation.get_or_insert(Violation { check, what });
     }
 
     /// True if the last fault is so long ago that all nodes know everything again.

@@ -1,9 +1,10 @@
-//! A host, and one run of a node on it: the cluster machine, control, and the shards.
+//! A host, and one run of a node on it: the cluster machine, control, the shards and the replica.
 
 use std::collections::BTreeMap;
 
 use broker::access::AllowAll;
 use broker::exclusive::RoundId;
+use broker::replicated::Replica;
 use broker::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
 use cluster::{Identity, Incarnation, Node, NodeId, NodeName, Now, Setup, Stamp, TableId};
@@ -11,6 +12,10 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::control::{Control, DiskRecord, LanePosition, RETAINED, Round, TABLES, node_key};
+use crate::delayed::DelayedStore;
+use crate::journal::Journal;
+use crate::replicated::{Replicated, Replication};
+use crate::rule::Rule;
 use crate::shard_io::{ShardEffects, ShardIo};
 
 /// The durable data of a host.
@@ -21,6 +26,8 @@ pub struct Disk {
     pub retained: BTreeMap<Vec<u8>, (Stamp, Option<Vec<u8>>)>,
     /// The log of each shard's sessions.
     pub sessions: BTreeMap<usize, StoredSessions>,
+    pub journal: Journal,
+    pub delayed: DelayedStore,
 }
 
 impl Disk {
@@ -46,6 +53,42 @@ pub struct Host {
     pub has_no_power: bool,
     /// The host never starts again, and is no longer a member.
     pub is_scrapped: bool,
+    /// The settings of its next process, if its nodes have a replica.
+    pub replication: Option<Replication>,
+    /// Shortest and longest time of a sync of the journal, in milliseconds.
+    pub sync_ms: (u64, u64),
+    /// The share of the replica frames to this host that are lost, as in a crowded lane. Checkpoints fail as often.
+    pub frame_loss: f64,
+}
+
+impl Host {
+    pub fn new(name: &str, skew: u64) -> Host {
+        Host {
+            name: NodeName::parse(name).expect("it is a name"),
+            disk: Disk::default(),
+            process: None,
+            run: 0,
+            paused_until: 0,
+            skew,
+            has_no_power: false,
+            is_scrapped: false,
+            replication: None,
+            sync_ms: (1, 2),
+            frame_loss: 0.0,
+        }
+    }
+
+    pub fn replicated(&self) -> Option<&Replicated> {
+        self.process.as_ref()?.replicated.as_deref()
+    }
+
+    pub fn replicated_mut(&mut self) -> Option<&mut Replicated> {
+        self.process.as_mut()?.replicated.as_deref_mut()
+    }
+
+    pub fn replica(&self) -> Option<&Replica> {
+        self.replicated()?.replica.as_ref()
+    }
 }
 
 /// A shard and its surroundings.
@@ -60,6 +103,7 @@ pub struct Process {
     pub node: Node,
     pub control: Control,
     pub workers: Vec<Worker>,
+    pub replicated: Option<Box<Replicated>>,
     /// Time of the next scheduled wake-up.
     pub wake: Option<u64>,
     pub incarnation: Incarnation,
@@ -67,7 +111,8 @@ pub struct Process {
 
 impl Process {
     /// Starts a node with the data of its disk.
-    pub fn start(name: &NodeName, disk: &Disk, run: u64, shards: usize, now: Now, rng: &mut StdRng) -> Self {
+    pub fn start(host: &mut Host, shards: usize, now: Now, rng: &mut StdRng) -> Self {
+        let Host { name, disk, run, replication, .. } = host;
         let mut control = Control::new(shards);
         control.now = now;
         let setup = Setup {
@@ -76,7 +121,7 @@ impl Process {
             seed: rng.random(),
             tables: TABLES.to_vec(),
             maps: vec![RETAINED],
-            autoclean: None,
+            autoclean: replication.and_then(|replication| replication.autoclean),
             autoheal: true,
             discovers: false,
         };
@@ -97,14 +142,23 @@ impl Process {
                 destination,
                 node_key: node_key(name),
                 seed: rng.random(),
-                settings: Settings::default(),
+                settings: replication.map_or_else(Settings::default, Replication::of_shard),
                 access: Box::new(AllowAll),
             });
             Worker { shard, io: ShardIo::new(destination) }
         });
-        let workers = workers.collect();
+        let mut workers: Vec<_> = workers.collect();
+        let replicated = replication.map(|settings| {
+            let replicated = Replicated::new(settings, &mut disk.journal, shards, now, rng);
+            for worker in workers.iter_mut().filter(|_| settings.buffer_bytes_max.is_some()) {
+                let buffer = replicated.sink_task.as_ref().map(|task| task.buffer.clone());
+                worker.io.rule = Some(Rule::new(buffer, rng.random()));
+                worker.shard.select(Rule::selection());
+            }
+            Box::new(replicated)
+        });
         let incarnation = node.identity().incarnation;
-        Self { run, node, control, workers, wake: None, incarnation }
+        Self { run: *run, node, control, workers, replicated, wake: None, incarnation }
     }
 
     /// Gives one input to a shard.
@@ -135,17 +189,29 @@ impl Process {
 
     /// Returns when the earliest timer of the process is due.
     pub fn wake_at(&self) -> Option<u64> {
-        let shards = self.workers.iter().filter_map(|w| w.shard.wake_at()).map(|at| at.0);
-        let out = self.workers.iter().flat_map(|w| w.io.lanes_out.values());
-        let acks = out.clone().filter(|l| l.stream.is_some()).filter_map(|l| l.lane.wake_at());
+        let shards = self.workers.iter().enumerate().filter_map(|(n, worker)| {
+            let at = if worker.shard.has_unopened() { 0 } else { worker.shard.wake_at()?.0 };
+            Some(at.max(self.busy_until(n)))
+        });
+        let shards = shards.chain(self.replicated.as_ref().and_then(|replicated| replicated.wake_at()));
+        let out = self.workers.iter().flat_map(|w| &w.io.lanes_out);
+        let acks = out.clone().filter(|(_, l)| l.stream.is_some()).filter_map(|(_, l)| l.lane.wake_at());
+        let serves = |peer, slot| {
+            self.control.serving.contains_key(peer) && self.control.slots.get(peer) == Some(slot)
+        };
         let dials = out
-            .filter(|l| l.stream.is_none() && !l.dialling && self.control.serving.contains_key(&l.peer))
-            .map(|l| l.retry_at);
+            .filter(|(slot, l)| l.stream.is_none() && !l.dialling && serves(&l.peer, slot))
+            .map(|(_, l)| l.retry_at);
         let ins = self.workers.iter().flat_map(|w| w.io.lanes_in.values());
         let ins = ins.filter(|l| l.stream.is_some()).filter_map(|l| l.lane.wake_at());
         let rounds = self.control.rounds.values().map(|round| round.deadline);
         let shards = shards.chain(self.control.holders.wake_at().map(|at| at.0));
         shards.chain(acks).chain(dials).chain(ins).chain(rounds).chain(self.node.wake_at()).min()
+    }
+
+    /// Returns the time until which a shard takes no input. Shard 0 drives the replica, and waits while that applies entries.
+    pub fn busy_until(&self, shard: usize) -> u64 {
+        self.replicated.as_ref().filter(|_| shard == 0).map_or(0, |replicated| replicated.busy_until)
     }
 
     /// Returns the position up to which each outgoing lane has frames now.
@@ -184,6 +250,11 @@ impl Process {
         let over = |round: &Round| is_complete(round) || round.deadline <= now.at;
         let finished = self.control.rounds.iter().filter(|(_, round)| over(round));
         finished.map(|(id, round)| (*id, is_complete(round))).collect()
+    }
+
+    /// A peer must not mistake a new lane for one that has ended here.
+    pub fn lane_epoch(&self, now: u64) -> u64 {
+        self.incarnation.wrapping_add(now << 32)
     }
 
     pub fn identity(&self) -> Identity {

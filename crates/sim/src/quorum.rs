@@ -1,51 +1,53 @@
-//! Simulation of sessions on a quorum of disks: real shards and replicas with simulated disks, network and clients.
-//!
-//! The machine of the cluster is left out. Nodes learn who runs late or wrongly, and know nothing of one another's client ids, so only
-//! the log keeps two connections of a client apart. A run takes about 30 ms.
+//! Runs of the shipped mode: sessions on a quorum of disks. The nodes of the [`World`] have replicas, and this module adds the devices,
+//! the faults, the operator and the sink. `check/` has the properties.
 
-mod clients;
-mod disk;
+pub mod check;
+mod cluster;
+mod devices;
 mod faults;
 mod history;
-mod host;
-mod process;
-mod rows;
-mod sender;
+mod plan;
 mod sink;
 mod stories;
+mod troubles;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
-use consensus::{Machine, NodeKey};
+use ::cluster::CommandId;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use clients::Device;
+use crate::failure::{self, Failure};
+use crate::rule::Row;
+use crate::violation::{Verdict, require};
+use crate::world::{Report, World};
+use check::Checks;
+use devices::Device;
 pub use history::Counts;
-use history::History;
-use host::{Host, Input};
-use rows::Row;
+use history::{Audience, History};
+use plan::Plan;
 use sink::Sink;
+use troubles::Troubles;
 
 /// Milliseconds in which a cluster without faults has to be whole, and clients have to have all their messages.
 const PATIENCE_MS: u64 = 30_000;
-
+/// Interval of [`Timer::Watch`].
+const WATCH_MS: u64 = 100;
 /// Operator stories in one run, before the faults.
 const STORIES: usize = 3;
 
-enum Event {
-    Input(usize, Input),
-    Output {
-        attempt: u64,
-        bytes: Vec<u8>,
-        is_closed: bool,
-    },
+enum Timer {
     Act(usize),
+    /// The operator joins nodes, and the checks look at the cluster.
+    Watch,
     Fault,
     PowerCut(usize),
     Start(usize),
-    /// The links between all hosts work again.
+    /// The network is good again.
     Heal,
+    /// The disk of a host syncs within these times again.
+    MendDisk(usize, (u64, u64)),
     /// The sink commits a batch of this host.
     Insert(usize, Vec<Row>),
     DisturbSink,
@@ -61,183 +63,227 @@ enum Phase {
     Recovery,
 }
 
-struct World {
-    now: u64,
-    rng: StdRng,
+struct Run<'a> {
+    world: &'a mut World,
+    plan: Plan,
     phase: Phase,
     /// By time, and then in the order in which they were made.
-    events: VecDeque<(u64, Event)>,
-    hosts: Vec<Host>,
-    /// Former identities of hosts.
-    gone: Vec<NodeKey>,
-    /// The same while they still count as members.
-    down: Vec<NodeKey>,
-    /// Hosts from and to which no frames get, and the share of other frames that are lost.
-    cuts: BTreeSet<(usize, usize)>,
-    loss: f64,
+    timers: BTreeMap<(u64, u64), Timer>,
+    last_timer: u64,
+    /// Hosts whose node has not joined the cluster yet.
+    is_outside: Vec<bool>,
+    /// Hosts that the operator keeps down, or out of the cluster.
+    is_retired: Vec<bool>,
+    /// The join that runs on each host, and the run of its process.
+    joins: BTreeMap<usize, (CommandId, u64)>,
     devices: Vec<Device>,
     history: History,
+    troubles: Troubles,
+    checks: Checks,
     /// See [`crate::WITH_SINK`].
     sink: Option<Sink>,
-    /// See [`crate::QUORUM_BURSTS`].
-    has_bursts: bool,
-    /// See [`crate::QUORUM_PAIRS`].
-    is_pair: bool,
     /// Messages may be damaged on one disk, and its node does not know. No other disk must fail then.
     has_rot: bool,
-    is_traced: bool,
+    /// The furthest that a wall clock has been ahead after a jump.
+    skew_max: u64,
 }
 
-/// Runs one seed with so many milliseconds of faults. `is_traced`: prints what happens.
+/// Runs one seed with so many milliseconds of faults. `also` switches on checks that are [expected to fail](check::EXPECTED_FAILURES).
 ///
-/// # Panics
+/// # Errors
 /// A property is violated.
-pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
-    let mut rng = StdRng::seed_from_u64(seed);
-    let (has_sink, seed) = (seed & crate::WITH_SINK != 0, seed & !crate::WITH_SINK);
-    let count = [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)];
-    let (count, is_pair) = if seed >= crate::QUORUM_PAIRS { (2, true) } else { (count, false) };
-    let hosts = (0..count).map(|_| Host::new(&mut rng)).collect();
-    let (events, gone, cuts, devices, history) = Default::default();
-    let mut world = World {
-        now: 0,
-        rng,
-        phase: Phase::Subscribing,
-        events,
-        hosts,
-        gone,
-        down: Vec::new(),
-        cuts,
-        loss: 0.0,
-        devices,
-        history,
-        sink: has_sink.then(|| Sink::new(seed)),
-        has_bursts: seed >= crate::QUORUM_BURSTS,
-        is_pair,
-        has_rot: false,
-        is_traced,
+pub fn run(seed: u64, chaos: u64, also: &[&'static str]) -> Result<Counts, Box<Failure>> {
+    let new_world = |is_traced| {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let shards = rng.random_range(1..=2);
+        World::empty(seed, rng, shards, is_traced)
     };
-    let has_stories = seed >= crate::QUORUM_STORIES && !is_pair;
-    if has_stories && seed % 4 == 3 {
-        world.switch_to_quorum();
-    } else {
-        (0..count).for_each(|host| world.start(host));
-        world.run_until("the group is founded", World::is_healthy);
-        world.add_devices();
-    }
-    world.phase = Phase::Chaos;
-    if has_sink {
-        if !has_stories {
-            world.check_fail_over();
-        }
-        world.disturb_sink();
-    }
-    if has_stories {
-        (0..STORIES).for_each(|_| world.story());
-    }
-    world.after(100..500, Event::Fault);
-    world.run_for(chaos);
-    world.end_faults();
-    world.run_until("the group is whole again", World::is_healthy);
-    world.phase = Phase::Recovery;
-    // A full buffer keeps a client of MQTT 3.1.1 that publishes from taking its own messages, so the sink recovers first.
-    if has_sink {
-        world.check_sink();
-    }
-    world.run_until("all acknowledged messages and all wills arrive", |world| {
-        world.history.missing().is_none()
-    });
-    world.run_until("all replicas are equal and have no message left", World::is_at_rest);
-    world.history.counts
+    failure::watch(new_world, |world| Run::new(world, also).play(chaos))
 }
 
-impl World {
-    fn at(&mut self, time: u64, event: Event) {
-        let later = self.events.iter().position(|(other, _)| *other > time);
-        self.events.insert(later.unwrap_or(self.events.len()), (time, event));
+impl Run<'_> {
+    fn new<'a>(world: &'a mut World, also: &[&'static str]) -> Run<'a> {
+        let plan = Plan::draw(world.seed, &mut world.rng);
+        world.log(|| format!("-- {plan:?}"));
+        world.has_bursts = plan.has_bursts;
+        world.hosts = (0..plan.hosts).map(|n| plan.host(n, &mut world.rng)).collect();
+        Run {
+            phase: Phase::Subscribing,
+            timers: BTreeMap::new(),
+            last_timer: 0,
+            is_outside: (0..plan.hosts).map(|host| host > 0).collect(),
+            is_retired: vec![false; plan.hosts],
+            joins: BTreeMap::new(),
+            devices: Vec::new(),
+            history: History::default(),
+            troubles: Troubles::new(plan.hosts),
+            checks: Checks::new(also),
+            sink: plan.replication.buffer_bytes_max.map(|_| Sink::default()),
+            has_rot: false,
+            skew_max: 0,
+            plan,
+            world,
+        }
     }
 
-    fn after(&mut self, delay: std::ops::Range<u64>, event: Event) {
-        let time = self.now + self.rng.random_range(delay);
-        self.at(time, event);
+    fn play(mut self, chaos: u64) -> Counts {
+        self.at(WATCH_MS, Timer::Watch);
+        if self.plan.switches {
+            self.switch_to_quorum();
+        } else {
+            (0..self.plan.hosts).for_each(|host| self.start(host));
+            self.run_until("the group is founded", Run::is_whole);
+            self.troubles = Troubles::new(self.plan.hosts);
+            self.add_devices();
+        }
+        self.phase = Phase::Chaos;
+        if self.sink.is_some() {
+            if !self.plan.has_stories {
+                self.check_fail_over();
+            }
+            self.disturb_sink();
+        }
+        if self.plan.has_stories {
+            (0..STORIES).for_each(|_| self.story());
+        }
+        self.after(100..500, Timer::Fault);
+        self.run_for(chaos);
+        self.end_faults();
+        self.run_until("the group is whole again", Run::is_whole);
+        self.recover();
+        self.history.counts
     }
 
-    fn trace(&self, line: std::fmt::Arguments<'_>) {
-        if self.is_traced {
-            println!("{:>7} {line}", self.now);
+    /// All devices connect and stay. Everything that was promised has to arrive, and the nodes have to agree.
+    fn recover(&mut self) {
+        self.phase = Phase::Recovery;
+        self.wake_absent_devices();
+        // A full buffer keeps a client of MQTT 3.1.1 that publishes from taking its own messages, so the sink recovers first.
+        if self.sink.is_some() {
+            self.check_sink();
+        }
+        self.run_until_it_holds(|run| check::acked::all_arrived(&run.history, run.plan.queue_limit));
+        self.run_until_it_holds(|run| check::delayed::all_arrived(&run.history));
+        self.run_until_it_holds(|run| run.checks.wills.all_arrived());
+        self.run_until("all devices are back", Run::are_all_connected);
+        self.run_until("all replicas have no message left", |run| check::replicas::is_at_rest(run.world));
+        self.judge(check::replicas::are_equal(self.world));
+        self.judge(self.checks.queue_limit.holds(&self.history, self.plan.queue_limit, &self.troubles));
+        let limited =
+            self.history.acknowledged().filter(|(_, message)| Audience::Limited.wants(&message.topic));
+        self.history.counts.overflows =
+            limited.filter(|(_, message)| message.receivers.is_empty()).count() as u64;
+        self.run_until_it_holds(|run| check::replicas::nodes_agree(run.world));
+        if self.checks.is_on(check::presence::NAME) {
+            self.run_for(check::presence::SETTLE_MS);
+            self.judge(check::presence::is_online(self.world, &self.online_topics(), &self.troubles));
+        }
+    }
+
+    fn at(&mut self, time: u64, timer: Timer) {
+        self.last_timer += 1;
+        self.timers.insert((time, self.last_timer), timer);
+    }
+
+    fn after(&mut self, delay: Range<u64>, timer: Timer) {
+        let time = self.world.now + self.world.rng.random_range(delay);
+        self.at(time, timer);
+    }
+
+    /// Ends the run if a check that is switched on has failed.
+    fn judge(&self, verdict: Verdict) {
+        if let Err(violation) = verdict
+            && self.checks.is_on(violation.check)
+        {
+            violation.raise();
         }
     }
 
     fn run_for(&mut self, time: u64) {
-        let end = self.now + time;
-        while let Some((time, event)) = self.events.pop_front_if(|(time, _)| *time <= end) {
-            self.now = time;
-            match event {
-                Event::Input(host, input) => self.input(host, input),
-                Event::Output { attempt, bytes, is_closed } => self.output(attempt, &bytes, is_closed),
-                Event::Act(device) => self.act(device),
-                Event::Fault => self.fault(),
-                Event::PowerCut(host) => self.cut_power(host),
-                Event::Start(host) => self.start(host),
-                Event::Heal => self.heal(),
-                Event::Insert(host, rows) => self.insert(host, &rows),
-                Event::DisturbSink => self.disturb_sink(),
+        let end = self.world.now + time;
+        loop {
+            while let Some(report) = self.world.reports.pop_front() {
+                self.take_report(report);
+            }
+            self.judge(self.world.oracle.violation.clone().map_or(Ok(()), Err));
+            let next = self.timers.first_key_value().map_or(end, |((at, _), _)| end.min(*at));
+            if self.world.step(next) {
+                continue;
+            }
+            self.world.now = next;
+            match self.timers.first_entry().filter(|entry| entry.key().0 <= next).map(|entry| entry.remove())
+            {
+                Some(timer) => self.take_timer(timer),
+                None => return,
             }
         }
-        self.now = end;
     }
 
-    fn run_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) {
-        let end = self.now + PATIENCE_MS;
-        while !is_done(self) {
-            let metrics = || {
-                self.hosts
-                    .iter()
-                    .map(|host| format!("\n{:?} {:?}", host.key, host.metrics(self.now)))
-                    .collect::<String>()
-            };
-            assert!(
-                self.now < end,
-                "not in time: {what}; missing: {:?}{}",
-                self.history.missing(),
-                metrics()
-            );
-            self.run_for(100);
+    fn run_until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        self.run_until_it_holds(|run| require(is_done(run), "progress", || format!("not in time: {what}")));
+    }
+
+    fn run_until_it_holds(&mut self, check: impl Fn(&Self) -> Verdict) {
+        let end = self.world.now + PATIENCE_MS;
+        while let Err(violation) = check(self) {
+            if self.world.now >= end {
+                self.log_replicas();
+                return self.judge(Err(violation));
+            }
+            self.run_for(WATCH_MS);
         }
     }
 
-    /// True if all hosts follow one leader, and as many vote as should.
-    fn is_healthy(&self) -> bool {
-        let groups: Vec<_> =
-            self.hosts.iter().filter_map(|host| Some(host.metrics(self.now)?.group)).collect();
-        let votes = groups
-            .iter()
-            .filter(|group| matches!(group.role, consensus::Role::Leader | consensus::Role::Voter));
-        let is_part = |group: &consensus::Report| {
-            let is_same = (group.generation, group.term, &group.voters)
-                == (groups[0].generation, groups[0].term, &groups[0].voters);
-            is_same && group.leader.is_some() && group.role != consensus::Role::Waiting && !group.is_stuck
-        };
-        let wanted = self.hosts.len().min(3);
-        groups.len() == self.hosts.len()
-            && groups.iter().all(is_part)
-            && votes.count() == wanted
-            && groups[0].voters.len() == wanted
+    fn take_timer(&mut self, timer: Timer) {
+        match timer {
+            Timer::Act(device) => self.act(device),
+            Timer::Watch => self.watch(),
+            Timer::Fault => self.fault(),
+            Timer::PowerCut(host) => self.cut_power(host),
+            Timer::Start(host) => self.start(host),
+            Timer::Heal => self.heal(),
+            Timer::MendDisk(host, sync_ms) => self.world.hosts[host].sync_ms = sync_ms,
+            Timer::Insert(host, rows) => self.insert(host, &rows),
+            Timer::DisturbSink => self.disturb_sink(),
+        }
     }
 
-    fn is_at_rest(&self) -> bool {
-        let states = self.hosts.iter().filter_map(|host| {
-            let metrics = host
-                .metrics(self.now)
-                .filter(|metrics| metrics.queued == 0 && host.disk.set_aside.is_empty())?;
-            Some((metrics.group.applied, host.process.as_ref()?.replica.sessions().image().comparable()))
-        });
-        let states: Vec<_> = states.collect();
-        let is_level = states.len() == self.hosts.len() && states.iter().all(|state| state.0 == states[0].0);
-        assert!(
-            !is_level || states.iter().all(|state| state.1 == states[0].1),
-            "the same entries give the same state"
-        );
-        is_level
+    fn take_report(&mut self, report: Report) {
+        match report {
+            Report::Arrived { attempt, bytes, is_end } => self.device_receives(attempt, &bytes, is_end),
+            Report::Served { host } => {
+                if self.plan.is_pair && self.is_only_voter(host) {
+                    self.history.forks.note_service(host);
+                }
+            }
+            Report::Closed { attempt, cause } => self.connection_closed(attempt, cause),
+            Report::Refused(payload) if payload == check::presence::ONLINE => {}
+            Report::Refused(payload) => self.history.message_mut(&payload).was_refused = true,
+            Report::Unrecorded(payload) => self.history.message_mut(&payload).awaits_row = false,
+            Report::BufferFull => {
+                self.history.counts.full_buffers += 1;
+                self.troubles.full_buffer.note(self.world.now);
+            }
+            Report::Group { host, event } => {
+                self.history.count(&event);
+                self.aim_at(host, &event);
+            }
+            Report::Attempt { host, number, rows } => self.send_to_sink(host, number, rows),
+            Report::SinkCheck { host } => self.answer_sink_check(host),
+            Report::Stopped { host } => self.start_later(host),
+        }
+    }
+
+    fn watch(&mut self) {
+        let now = self.world.now;
+        self.at(now + WATCH_MS, Timer::Watch);
+        self.join_outsiders();
+        let is_whole = self.is_whole();
+        self.troubles.update(self.world, is_whole);
+        if is_whole && self.world.hosts.iter().all(|host| host.disk.journal.set_aside.is_empty()) {
+            self.history.forks.close(now);
+        }
+        self.checks.wills.expect_copied(now, &self.troubles);
+        self.judge(check::memory::is_within_limit(self.world));
     }
 }

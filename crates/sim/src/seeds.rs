@@ -16,6 +16,8 @@ pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
 pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
 /// First seed of those runs of [`quorum`] in which two nodes may go on alone.
 pub const QUORUM_PAIRS: u64 = QUORUM + (1 << 28);
+/// First seed of those runs of [`quorum`] with broadcasts to many absent sessions, and a limit of the memory.
+pub const QUORUM_CROWDS: u64 = QUORUM + (1 << 29);
 /// Added to any seed of [`quorum`], it gives a run of that kind with a sink and `at_least_once`.
 pub const WITH_SINK: u64 = 1 << 32;
 /// First seed of the runs of [`delivery`].

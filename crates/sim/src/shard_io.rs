@@ -8,16 +8,19 @@ use std::sync::Arc;
 use broker::holders::HolderChange;
 use broker::retained::Search;
 use broker::routes::{Destination, GroupCount, Interest};
-use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait};
+use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait, delayed};
 use cluster::bus::lane::{KIND_MIN, Lane, Limits, Sink};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
 use mqtt::session::OutputBuffer;
-use mqtt::{Epoch, Message, Version};
+use mqtt::{Epoch, Message, MessageRef, Version};
 
 use crate::control::{Control, RETAINED};
+use crate::rule::Rule;
 
 /// Frame kind of a forwarded message on a data lane.
 pub const FORWARD: u8 = KIND_MIN;
+/// Frame kind of the replicas.
+pub const REPLICA: u8 = KIND_MIN + 2;
 /// Limits of a data lane.
 pub const LANE_LIMITS: Limits = Limits { buffer_bytes_max: 4 << 20, frame_bytes_max: 16 << 20 };
 
@@ -57,7 +60,10 @@ pub struct Socket {
     pub input: Vec<u8>,
     pub out: OutputBuffer,
     pub paused: bool,
-    pub ended: bool,
+    /// Its next PUBLISH has waited for a buffer since then, and is refused after so many milliseconds.
+    pub blocked_since: Option<u64>,
+    pub quorum_wait: u64,
+    pub ended: Option<Cause>,
 }
 
 /// The data lane from this shard to a peer.
@@ -85,14 +91,19 @@ pub struct LaneIn {
     pub stream: Option<u64>,
 }
 
-/// Collects the forwarded messages that a lane receives.
+/// Collects the frames that a lane receives.
 #[derive(Default)]
-pub struct Frames(pub Vec<Vec<u8>>);
+pub struct Frames {
+    pub forwarded: Vec<Vec<u8>>,
+    pub replica: Vec<Vec<u8>>,
+}
 
 impl Sink for Frames {
     fn frame(&mut self, kind: u8, body: &[u8]) {
-        if kind == FORWARD {
-            self.0.push(body.to_vec());
+        match kind {
+            FORWARD => self.forwarded.push(body.to_vec()),
+            REPLICA => self.replica.push(body.to_vec()),
+            _ => {}
         }
     }
 }
@@ -109,8 +120,11 @@ pub struct ShardIo {
     pub to_control: Vec<ControlMessage>,
     /// Frames for sibling shards.
     pub to_siblings: Vec<(u16, Vec<u8>)>,
-    /// Tickets of retained messages that are being written to disk.
+    /// Tickets of retained and delayed messages that are being written to disk.
     pub storing: Vec<Ticket>,
+    /// New delayed messages.
+    pub delayed: Vec<(delayed::Key, Message)>,
+    pub rule: Option<Rule>,
     /// Forwarded frames that a full lane has refused.
     pub refused: u64,
 }
@@ -125,6 +139,8 @@ impl ShardIo {
             to_control: Vec::new(),
             to_siblings: Vec::new(),
             storing: Vec::new(),
+            delayed: Vec::new(),
+            rule: None,
             refused: 0,
         }
     }
@@ -172,10 +188,8 @@ impl Effects for ShardEffects<'_> {
         &mut self.io.socket(conn).out
     }
 
-    fn close(&mut self, conn: ConnId, _: Cause) {
-        let socket = self.io.socket(conn);
-        assert!(!socket.ended, "a connection is closed once");
-        socket.ended = true;
+    fn close(&mut self, conn: ConnId, cause: Cause) {
+        assert!(self.io.socket(conn).ended.replace(cause).is_none(), "a connection is closed once");
     }
 
     fn pause(&mut self, conn: ConnId) {
@@ -261,5 +275,17 @@ impl Effects for ShardEffects<'_> {
         self.control.store.retained.matches(search, self.now.unix, into)
     }
 
-    fn event(&mut self, _: Event<'_>) {}
+    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
+        self.io.delayed.push((delayed::key(due, stamp), message.to_message()));
+        self.io.storing.push(ticket);
+        true
+    }
+
+    fn event(&mut self, event: Event<'_>) {
+        self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
+    }
+
+    fn records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
+        self.io.rule.iter_mut().map(|rule| &mut rule.records).for_each(take);
+    }
 }

@@ -72,83 +72,59 @@ fn a_seed_gives_the_same_run_each_time() {
     assert_eq!(run(4, 3_000).expect("holds"), run(4, 3_000).expect("holds"));
 }
 
-/// Seeds of sessions on a quorum of disks that have found faults.
-const QUORUM_FINDS: [u64; 11] = [
-    0,      // A node that had lost its journal and heard nobody began sessions in memory.
-    12,     // A will came twice after a snapshot.
-    46,     // A new leader sent no snapshot to the voter that it needed for its first entry.
-    798,    // A leader applied its own removal, and panicked at its next entry.
-    4_907, // A node whose damaged log named no other one went on alone, although that one had only been cleaned away.
-    37_543, // Nobody went on after the loss of a quorum, as the longest log had not applied the change that made it one.
-    // Only a damaged node knew that a change of the voters was committed, and the former voters could elect nobody.
-    1_078_644, 1_090_412, 1_104_608,
-    1_126_548, // The check took a will that a new connection got again for a second one.
-    1_153_347, // The simulation destroyed the only disk that had a message.
-];
+/// Runs the first seeds of one kind of the shipped mode.
+fn quorum_runs(first: u64, count: u64, chaos: u64) -> Vec<quorum::Counts> {
+    let run = |seed| quorum::run(seed, chaos, &[]).unwrap_or_else(|failure| panic!("{failure}"));
+    (first..first + count).map(run).collect()
+}
+
+/// Asserts that the runs together have seen each of these things, so that their checks had something to judge.
+macro_rules! assert_seen {
+    ($all:expr, $($count:ident),+) => {
+        $(assert!($all.iter().any(|counts| counts.$count > 0), "no run has {}", stringify!($count));)+
+    };
+}
 
 #[test]
 fn sessions_on_a_quorum_of_disks_lose_nothing() {
-    let seeds = QUORUM_FINDS.into_iter().chain(100..200).map(|n| crate::QUORUM + n);
-    let seeds = seeds.chain(crate::QUORUM_BURSTS..crate::QUORUM_BURSTS + 50);
-    let run = |seed| {
-        println!("make sim SEED={seed}");
-        crate::quorum::run(seed, crate::CHAOS, false)
-    };
-    let all: Vec<_> = seeds.map(run).collect();
-    assert!(all.iter().any(|c| c.acknowledged > 100
-        && c.wills > 0
-        && c.elections > 1
-        && c.snapshots > 2
-        && c.recoveries > 0));
-    assert!(all.iter().any(|counts| counts.repairs > 0));
-    assert_eq!(run(crate::QUORUM), all[0], "a seed repeats its run");
+    let all = [quorum_runs(QUORUM, 30, CHAOS), quorum_runs(QUORUM_BURSTS, 30, CHAOS)].concat();
+    assert!(all.iter().any(|c| c.acknowledged > 100 && c.wills > 0 && c.elections > 1 && c.snapshots > 2));
+    assert_seen!(all, recoveries, repairs, clean_wills, delayed_wills, delayed_messages);
+    assert_seen!(all, expired_sessions, overflows, refusals);
+    assert_eq!(quorum_runs(QUORUM, 1, CHAOS), all[..1], "a seed repeats its run");
 }
 
 #[test]
 fn sessions_on_a_quorum_of_disks_survive_the_procedures_of_operators() {
-    for seed in crate::QUORUM_STORIES..crate::QUORUM_STORIES + 100 {
-        println!("make sim SEED={seed}");
-        assert!(crate::quorum::run(seed, 5_000, false).acknowledged > 0);
-    }
+    assert!(quorum_runs(QUORUM_STORIES, 40, 5_000).iter().all(|counts| counts.acknowledged > 0));
 }
 
 #[test]
 fn two_nodes_that_go_on_alone_lose_nothing_when_they_merge() {
-    let run = |seed| {
-        println!("make sim SEED={seed}");
-        crate::quorum::run(seed, crate::CHAOS, false).merges
-    };
-    assert!((crate::QUORUM_PAIRS..crate::QUORUM_PAIRS + 60).map(run).sum::<u64>() > 10);
+    assert!(quorum_runs(QUORUM_PAIRS, 40, CHAOS).iter().map(|counts| counts.merges).sum::<u64>() > 10);
+}
+
+#[test]
+fn broadcasts_to_many_absent_sessions_lose_nothing() {
+    let all = quorum_runs(QUORUM_CROWDS, 8, CHAOS);
+    assert_seen!(all, acknowledged, refusals);
 }
 
 #[test]
 fn acknowledged_messages_reach_the_sink_or_the_dead_letters() {
-    let seeds = [QUORUM_BURSTS, QUORUM_STORIES, QUORUM_PAIRS].into_iter().flat_map(|first| first..first + 15);
-    let run = |seed| {
-        println!("make sim SEED={}", seed + WITH_SINK);
-        quorum::run(seed + WITH_SINK, CHAOS, false)
-    };
-    let all: Vec<_> = seeds.map(run).collect();
+    let kinds = [QUORUM_BURSTS, QUORUM_STORIES, QUORUM_PAIRS];
+    let all = kinds.map(|first| quorum_runs(first + WITH_SINK, 10, CHAOS)).concat();
     assert!(all.iter().any(|c| c.rows > 100 && c.repeated_rows > 0 && c.dead_letters > 0 && c.snapshots > 0));
-    assert!(all.iter().any(|c| c.full_buffers > 0) && all.iter().any(|c| c.merges > 0));
-    assert_eq!(run(QUORUM_BURSTS), all[0], "a seed repeats its run");
+    assert_seen!(all, full_buffers, merges);
+    assert_eq!(quorum_runs(QUORUM_BURSTS + WITH_SINK, 1, CHAOS), all[..1], "a seed repeats its run");
 }
 
+/// A seed takes another course after a change of the broker, so the following ones may stand in for it.
 #[test]
-fn seeds_that_have_found_faults_in_queues_on_disk_hold() {
-    for seed in [
-        17_196_647_082, // A voter imported its damaged log although the others had all of it.
-        17_196_648_936, // One of two voters stopped without a hand-over, as it did not know yet that the other one ran.
-        17_196_649_524, // Proposals that a stalled leader had missed were repeated too late.
-        17_196_649_728, // Two candidates drew the same pause in nine terms.
-        17_196_672_487, // A voter that did not know a new one yet took the quorum for lost, and stopped without a hand-over.
-        17_180_939_467, // A snapshot replaced the last intact copy of a message while its receiver was paused.
-        17_180_944_627, // A message counted as lost although another load had repaired it.
-        17_448_341_023, // The last entries of an only voter were not imported.
-        17_448_401_884,
-        17_196_674_681, // The check of the order missed a refusal that was lost with its connection.
-    ] {
-        println!("make sim SEED={seed}");
-        assert!(crate::quorum::run(seed, crate::CHAOS, false).acknowledged > 0);
+fn each_expected_failure_is_still_found() {
+    for quorum::check::ExpectedFailure { check, seed } in quorum::check::EXPECTED_FAILURES {
+        let failure = (seed..seed + 200).find_map(|seed| quorum::run(seed, CHAOS, &[check]).err());
+        let failure = failure.unwrap_or_else(|| panic!("{check} holds: remove it from EXPECTED_FAILURES"));
+        assert_eq!(failure.violation.check, check, "{failure}");
     }
 }

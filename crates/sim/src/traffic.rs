@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::check;
-use crate::client::{Client, ClientEvent};
+use crate::client::{Client, ClientEvent, LastWill};
 use crate::oracle::{Acceptance, Receipt};
 use crate::world::World;
 
@@ -29,7 +29,9 @@ pub fn clients(rng: &mut StdRng) -> Vec<Client> {
     let count = rng.random_range(4..10);
     let client = |n: usize| {
         let version = if rng.random() { Version::V5 } else { Version::V311 };
-        Client::new(format!("c{n}"), version, rng.random_range(0..4) > 0, rng.random_range(0..4) == 0)
+        let mut client = Client::new(format!("c{n}"), version, rng.random_range(0..4) > 0);
+        client.will = (rng.random_range(0..4) == 0).then(|| LastWill::plain(format!("w/c{n}")));
+        client
     };
     (0..count).map(client).collect()
 }

@@ -152,6 +152,11 @@ impl Sessions {
         self.len() == 0
     }
 
+    /// The number of messages in all queues.
+    pub fn queued(&self) -> u64 {
+        self.queued
+    }
+
     pub(super) fn emptied(&self) -> Sessions {
         Sessions::new(self.notices.len(), self.seed)
     }

@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
+use broker::replicated::standings;
 use cluster::NodeId;
 use cluster::bus::handshake::Peer;
-use cluster::member::{Member, State};
-use consensus::{NodeKey, Standing};
+use cluster::member::State;
+use consensus::NodeKey;
 
 use super::Control;
 use super::wire_ids::{ACCESS, CAN_REPLICATE};
@@ -43,25 +44,13 @@ impl Control {
             return;
         }
         let identity = self.node.identity();
-        // A node that joins under the name of a stopped member replaces it. For the Raft log that holds after autoclean too.
-        let has_successor = |old: &Member| {
-            self.node
-                .member_records()
-                .any(|new| new.name == old.name && new.state != State::Cleaned && new.stamp > old.stamp)
-        };
-        let others =
-            self.node.member_records().filter(|member| member.id != identity.id).map(|member| Other {
-                key: NodeKey::of(member.id.0),
-                name: member.name.to_string(),
-                standing: match member.state {
-                    State::Member if self.node.is_running(member.id) => Standing::Running,
-                    State::Member => Standing::Down,
-                    State::Cleaned if !has_successor(member) => Standing::Absent,
-                    State::Cleaned | State::Left | State::ForcedOut | State::Replaced => Standing::Gone,
-                },
-                destination: self.fx.peers.get_mut(member.id).map(|peer| peer.destination),
-                is_old: member.state == State::Member && old.contains(&member.id),
-            });
+        let others = standings(&self.node).map(|(member, standing)| Other {
+            key: NodeKey::of(member.id.0),
+            name: member.name.to_string(),
+            standing,
+            destination: self.fx.peers.get_mut(member.id).map(|peer| peer.destination),
+            is_old: member.state == State::Member && old.contains(&member.id),
+        });
         let (own, name) = (NodeKey::of(identity.id.0), identity.name.to_string());
         let view = View { own, name, incarnation: identity.incarnation, others: others.collect() };
         if told.as_ref() != Some(&view) {

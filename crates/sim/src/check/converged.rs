@@ -81,13 +81,17 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
     for worker in &process.workers {
         let (plain, groups) = worker.shard.announced();
         wanted.extend(plain.into_iter().map(|filter| plain_share(filter, worker.io.destination)));
-        wanted.extend(groups.into_iter().map(|(key, count)| group_share(&key, worker.io.destination, count)));
+        // The Raft log announces the members with replicated sessions.
+        let groups = groups.into_iter().filter(|(_, count)| count.members > 0);
+        wanted.extend(groups.map(|(key, count)| group_share(&key, worker.io.destination, count)));
     }
     let interest = &process.control.interest;
-    let known = interest.iter().map(|(filter, share)| {
-        let group = share.group.map_or(String::new(), |group| interest.group(group).to_owned());
-        (filter.to_owned(), share.destination, group, share.count.to_bytes())
-    });
+    let logs = [Destination::LOG, Destination::LOG_ACKNOWLEDGED];
+    let known =
+        interest.iter().filter(|(_, share)| !logs.contains(&share.destination)).map(|(filter, share)| {
+            let group = share.group.map_or(String::new(), |group| interest.group(group).to_owned());
+            (filter.to_owned(), share.destination, group, share.count.to_bytes())
+        });
     let known: BTreeSet<Share> = known.collect();
     let surplus: Vec<_> = known.difference(&wanted).collect();
     let missing: Vec<_> = wanted.difference(&known).collect();

@@ -12,9 +12,14 @@ pub fn now(world: &mut World) {
     let mut found = None;
     for (n, host) in world.hosts.iter().enumerate() {
         let Some(process) = &host.process else { continue };
+        // A merge adds the packet identifiers that the client has to release to its window.
+        let may_merge = host.replication.is_some_and(|settings| settings.alone_after.is_some());
         for worker in &process.workers {
             for client in worker.shard.clients() {
-                if client.mqueue_len > client.mqueue_max + REPLAY || client.inflight > client.inflight_max {
+                let is_limited = client.mqueue_max > 0;
+                if (is_limited && client.mqueue_len > client.mqueue_max + REPLAY)
+                    || (client.inflight > client.inflight_max && !may_merge)
+                {
                     found = Some(format!("at n{n} {client:?}"));
                 }
             }

@@ -1,112 +1,111 @@
 //! Faults of processes, disks, clocks and the network. They overlap, but a disk loses synced records only while the group is whole.
 
-use consensus::NodeKey;
-use mqtt::Now;
 use rand::RngExt;
-use rand::seq::IteratorRandom;
+use rand::seq::{IndexedRandom, IteratorRandom};
 
-use super::disk::Disk;
-use super::host::Input;
-use super::{Event, Phase, World};
+use super::plan::{Fault, SKEW};
+use super::troubles::SLOW_SYNC_MS;
+use super::{Phase, Run, Timer};
+use crate::journal::Journal;
+use crate::network::Conditions;
+use crate::process::{Disk, Host};
+use crate::world::AfterStop;
 
-#[derive(Clone, Copy, Debug)]
-enum Fault {
-    Kill,
-    PowerCut,
-    PowerCutEverywhere,
-    Stop,
-    Pause,
-    StuckDisk,
-    ClockJump,
-    Isolate,
-    CutLinks,
-    LoseFrames,
-    DamageRecord,
-    LoseJournal,
-    /// The host returns as a new member.
-    Replace,
-}
+/// The times of a sync on a slow disk.
+const SLOW_SYNCS_MS: [u64; 4] = [SLOW_SYNC_MS, 400, 800, 1_500];
 
-const FAULTS: [Fault; 13] = {
-    use Fault::*;
-    [
-        Kill,
-        PowerCut,
-        PowerCutEverywhere,
-        Stop,
-        Pause,
-        StuckDisk,
-        ClockJump,
-        Isolate,
-        CutLinks,
-        LoseFrames,
-        DamageRecord,
-        LoseJournal,
-        Replace,
-    ]
-};
-
-impl World {
+impl Run<'_> {
     pub(super) fn fault(&mut self) {
         if self.phase != Phase::Chaos {
             return;
         }
-        self.after(1..3_000, Event::Fault);
-        let (fault, count) = (FAULTS[self.rng.random_range(0..FAULTS.len())], self.hosts.len());
-        let (n, until) = (self.rng.random_range(0..count), self.now + self.rng.random_range(10..4_000));
+        self.after(1..if self.plan.is_focused { 20_000 } else { 3_000 }, Timer::Fault);
+        let (count, rng) = (self.plan.hosts, &mut self.world.rng);
+        let (Some(&fault), n) = (self.plan.faults.choose(rng), rng.random_range(0..count)) else { return };
+        let (now, until) = (self.world.now, self.world.now + rng.random_range(10..4_000));
         let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace);
         // A node may give up its vote when it stops. It has forgotten that at its start, and lacks what another one did alone.
-        let has_one_disk = count == 1 || !self.hosts.iter().all(|host| host.is_ready(self.now));
-        if is_loss && (has_one_disk || self.has_rot || self.is_pair || !self.is_healthy()) {
+        if is_loss && (count == 1 || self.has_rot || self.plan.is_pair || !self.is_whole()) {
             return;
         }
-        self.trace(format_args!("n{n} {fault:?} until {until}"));
+        self.world.log(|| format!("-- n{n} {fault:?} until {until}"));
         self.history.counts.faults += 1;
-        let host = &mut self.hosts[n];
         match fault {
             Fault::Kill => self.kill(n),
             Fault::PowerCut => self.cut_power(n),
             Fault::PowerCutEverywhere => (0..count).for_each(|n| self.cut_power(n)),
-            Fault::Stop => self.stop(n),
-            Fault::Pause => {
-                host.paused_until = until;
-                self.at(until, Event::Input(n, Input::Wake));
+            Fault::Stop => self.stop(n, AfterStop::Exit),
+            Fault::Pause => self.world.pause(n, until - now),
+            Fault::StuckDisk => {
+                let journal = &mut self.world.hosts[n].disk.journal;
+                journal.busy_until = journal.busy_until.max(until);
+                self.troubles.impair(n, now);
             }
-            Fault::StuckDisk => host.disk.busy_until = host.disk.busy_until.max(until),
-            Fault::ClockJump => host.epoch = host.epoch + self.rng.random_range(0..600_000) - 300_000,
-            Fault::Isolate | Fault::CutLinks => {
-                let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
-                let is_cut = |(from, to): &_| {
-                    if let Fault::Isolate = fault {
-                        *from == n || *to == n
-                    } else {
-                        self.rng.random_ratio(1, 3)
-                    }
-                };
-                self.cuts = links.filter(is_cut).collect();
-                self.update_views(500..2_500);
-                self.after(10..7_000, Event::Heal);
+            Fault::SlowDisk => self.slow_down_disks(n..n + 1),
+            Fault::SlowDisksEverywhere => self.slow_down_disks(0..count),
+            Fault::ClockJump => {
+                let skew = self.world.hosts[n].skew + self.world.rng.random_range(0..2 * SKEW);
+                self.set_clock(n, skew.saturating_sub(SKEW));
             }
-            Fault::LoseFrames => {
-                self.loss = 0.15;
-                self.at(until, Event::Heal);
+            Fault::Isolate | Fault::CutLinks | Fault::BreakLinks | Fault::SlowNetwork | Fault::LoseFrames => {
+                self.disturb_network(fault, n)
             }
-            Fault::DamageRecord => {
-                let number = host.disk.records.keys().copied().choose(&mut self.rng).unwrap_or(0);
-                host.disk.lose_record(number);
-                let old = self.rng.random_range(0..=host.disk.collected);
-                host.disk.erase(old..host.disk.collected);
-                self.has_rot = true;
-                host.disk.is_torn |= host.disk.records.range(number..).next().is_none();
-            }
-            Fault::LoseJournal => host.disk = Disk::default(),
-            Fault::Replace => {
-                host.disk = Disk::default();
-                self.gone.push(std::mem::replace(&mut host.key, NodeKey::of(self.rng.random())));
+            Fault::DamageRecord | Fault::LoseJournal | Fault::Replace => self.damage_disk(fault, n),
+        }
+        self.troubles.update(self.world, false);
+    }
+
+    fn slow_down_disks(&mut self, hosts: std::ops::Range<usize>) {
+        let sync_ms = SLOW_SYNCS_MS[self.world.rng.random_range(0..SLOW_SYNCS_MS.len())];
+        let until = self.world.now + self.world.rng.random_range(1_000..10_000);
+        for n in hosts {
+            let usual = self.world.hosts[n].sync_ms;
+            if usual.1 < SLOW_SYNC_MS {
+                self.world.hosts[n].sync_ms = (sync_ms, sync_ms);
+                self.at(until, Timer::MendDisk(n, usual));
             }
         }
-        if is_loss {
-            self.kill(n);
+    }
+
+    pub(super) fn set_clock(&mut self, host: usize, skew: u64) {
+        self.skew_max = self.skew_max.max(skew).max(self.world.hosts[host].skew);
+        self.world.hosts[host].skew = skew;
+        self.troubles.clock_jump.note(self.world.now);
+    }
+
+    fn disturb_network(&mut self, fault: Fault, n: usize) {
+        let (world, count) = (&mut *self.world, self.plan.hosts);
+        let links =
+            (0..count).flat_map(|from| (0..count).map(move |to| (from, to))).filter(|(from, to)| from != to);
+        match fault {
+            Fault::Isolate => world.network.cuts.extend(links.filter(|(from, to)| *from == n || *to == n)),
+            Fault::CutLinks => world.network.cuts.extend(links.filter(|_| world.rng.random_ratio(1, 3))),
+            Fault::BreakLinks => world.break_streams_between(|a, b| a == n || b == n),
+            Fault::SlowNetwork => {
+                world.network.conditions = Conditions { delay: (1, 40), loss: world.rng.random_range(0..20) }
+            }
+            _ => world.hosts.iter_mut().for_each(|host| host.frame_loss = 0.15),
+        }
+        self.troubles.impair_network(self.world.now);
+        // With the shipped times, only a long split lets a node go on alone.
+        let longest = if self.plan.is_pair && self.plan.has_shipped_times { 20_000 } else { 7_000 };
+        self.after(10..longest, Timer::Heal);
+    }
+
+    fn damage_disk(&mut self, fault: Fault, n: usize) {
+        self.kill(n);
+        let (disk, rng) = (&mut self.world.hosts[n].disk, &mut self.world.rng);
+        match fault {
+            Fault::DamageRecord => {
+                let journal = &mut disk.journal;
+                let address = journal.records.keys().copied().choose(rng).unwrap_or(0);
+                journal.lose_record(address);
+                journal.erase(rng.random_range(0..=journal.collected)..journal.collected);
+                journal.is_torn |= journal.records.range(address..).next().is_none();
+                self.has_rot = true;
+            }
+            Fault::LoseJournal => disk.journal = Journal::default(),
+            _ => (*disk, self.is_outside[n]) = (Disk::default(), true),
         }
     }
 
@@ -114,50 +113,42 @@ impl World {
     pub(super) fn aim_at(&mut self, n: usize, event: &consensus::Event) {
         use consensus::Event::{Alone, Merged, Recovered};
         let is_change = matches!(event, Alone { .. } | Merged | Recovered { .. });
-        if is_change && self.is_pair && self.phase == Phase::Chaos && self.rng.random_ratio(1, 4) {
-            self.trace(format_args!("n{n} is about to lose power"));
+        if is_change && self.plan.is_pair && self.phase == Phase::Chaos && self.world.rng.random_ratio(1, 4) {
             self.history.counts.faults += 1;
-            self.after(1..20, Event::PowerCut(n));
+            self.after(1..20, Timer::PowerCut(n));
         }
-    }
-
-    /// The process ends when the others can do without it.
-    pub(super) fn stop(&mut self, n: usize) {
-        if let Some(process) = &mut self.hosts[n].process {
-            process.shard.drain(Now(self.now), &mut process.io);
-            process.is_stopping = true;
-        }
-    }
-
-    /// Any of the unsynced records may have reached the disk, or a part of one.
-    pub(super) fn cut_power(&mut self, n: usize) {
-        let disk = &mut self.hosts[n].disk;
-        for address in disk.records.range(disk.synced..).map(|(address, _)| *address).collect::<Vec<_>>() {
-            let fate = self.rng.random_range(0..6);
-            disk.is_torn |= fate == 0;
-            if fate < 4 {
-                disk.lose_record(address);
-            }
-        }
-        self.kill(n);
     }
 
     pub(super) fn heal(&mut self) {
-        self.trace(format_args!("the network heals"));
-        (self.cuts, self.loss) = Default::default();
-        self.update_views(1..500);
+        self.world.network.conditions = Conditions::GOOD;
+        self.world.hosts.iter_mut().for_each(|host| host.frame_loss = 0.0);
+        self.world.end_cuts();
     }
 
     pub(super) fn end_faults(&mut self) {
+        self.world.log(|| "-- no more faults".into());
         self.phase = Phase::Healing;
         self.heal();
-        for n in 0..self.hosts.len() {
-            if self.hosts[n].process.as_ref().is_some_and(|process| process.is_stopping) {
+        for (_, timer) in
+            self.timers.extract_if(.., |_, timer| matches!(timer, Timer::MendDisk(..))).collect::<Vec<_>>()
+        {
+            self.take_timer(timer);
+        }
+        for n in 0..self.plan.hosts {
+            // A broadcast that stalls a node is refused and then repeated, without end. So applying is quick from now on.
+            let Host { replication, process, .. } = &mut self.world.hosts[n];
+            let running =
+                process.iter_mut().flat_map(|process| &mut process.replicated).map(|own| &mut own.settings);
+            running.chain(replication).for_each(|settings| settings.item_micros = 1);
+            // A delayed message is due by the clock that has been furthest ahead.
+            self.world.hosts[n].skew = self.world.hosts[n].skew.max(self.skew_max);
+            if self.world.hosts[n].replicated().is_some_and(|own| own.stop.is_some()) {
                 self.kill(n);
             }
             self.start(n);
         }
-        let until = self.hosts.iter().map(|host| host.paused_until.max(host.disk.busy_until)).max();
-        self.run_for(until.unwrap_or(0).saturating_sub(self.now) + 1_500);
+        let until =
+            self.world.hosts.iter().map(|host| host.paused_until.max(host.disk.journal.busy_until)).max();
+        self.run_for(until.unwrap_or(0).saturating_sub(self.world.now) + 1_500);
     }
 }

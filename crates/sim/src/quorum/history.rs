@@ -1,11 +1,11 @@
-//! Publications, acknowledgements and deliveries, and the properties that they must have.
+//! The record of a run: publications, acknowledgements, deliveries, and the times in which two nodes had histories of their own.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use consensus::Event;
 use mqtt::QoS;
 
-use super::rows::Row;
+use crate::rule::Rule;
 
 /// A client, or the members of a shared group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,25 +13,36 @@ pub(super) enum Audience {
     Everything,
     OnePublisher,
     Group,
+    /// Stays away until the faults are over, so its wills outlast them in its queue.
     Wills,
+    /// Gets delayed messages and delayed wills.
+    Late,
+    /// Stays away, and its queue has a limit.
+    Limited,
+    /// One of many clients that stay away.
+    Crowd(usize),
 }
 
 impl Audience {
-    pub const ALL: [Audience; 4] =
-        [Audience::Everything, Audience::OnePublisher, Audience::Group, Audience::Wills];
-
     pub fn filter(self) -> &'static str {
         match self {
             Audience::Everything => "t/#",
             Audience::OnePublisher => "t/0/+",
             Audience::Group => "$share/g/t/1/+",
             Audience::Wills => "w/+",
+            Audience::Late => "late/#",
+            Audience::Limited => "q/#",
+            Audience::Crowd(_) => "b/#",
         }
     }
 
-    fn wants(self, topic: &str) -> bool {
+    pub fn wants(self, topic: &str) -> bool {
         let filter = self.filter();
         mqtt::topic::matches(filter.strip_prefix("$share/g/").unwrap_or(filter), topic)
+    }
+
+    pub fn stays_away(self) -> bool {
+        matches!(self, Audience::Wills | Audience::Limited | Audience::Crowd(_))
     }
 }
 
@@ -43,12 +54,20 @@ pub struct Counts {
     /// Connections that a node has ended for the sake of the log while their clients used them.
     pub dismissed: u64,
     pub acknowledged: u64,
+    /// Wills that have arrived, and those among them of clean sessions and with a delay.
     pub wills: u64,
+    pub clean_wills: u64,
+    pub delayed_wills: u64,
+    pub delayed_messages: u64,
+    pub expired_sessions: u64,
+    /// Acknowledged messages that the queue with a limit has dropped, and messages that were refused for any reason.
+    pub overflows: u64,
+    pub refusals: u64,
     pub elections: u64,
     pub snapshots: u64,
     pub recoveries: u64,
     pub repairs: u64,
-    /// Times that one of two nodes has gone on alone, after which messages may come twice and out of order.
+    /// Times that one of two nodes has gone on alone.
     pub alone: u64,
     pub merges: u64,
     /// Rows of the sink, and the further copies of a record among them.
@@ -59,131 +78,102 @@ pub struct Counts {
     pub full_buffers: u64,
 }
 
-struct Published {
+pub(super) struct Published {
     /// Names the publisher and the QoS.
-    topic: String,
-    qos: QoS,
-    is_acknowledged: bool,
-    receivers: Vec<Audience>,
-    /// It has reached somebody after a later one.
-    is_late: bool,
+    pub topic: String,
+    pub qos: QoS,
+    pub sent_at: u64,
+    /// Milliseconds of a delayed message.
+    pub delay: Option<u64>,
+    pub acknowledged_at: Option<u64>,
+    pub receivers: Vec<Audience>,
     /// A node has refused it and kept the connection. A client that misses this answer repeats it behind later messages.
-    was_refused: bool,
+    pub was_refused: bool,
     /// The sink lacks it, and each node that has got it runs the rule.
-    awaits_row: bool,
+    pub awaits_row: bool,
+    /// The manual does not promise that it arrives.
+    pub is_waived: bool,
+}
+
+/// The times in which one of two nodes has gone on alone, until the two have one history again.
+#[derive(Default)]
+pub(super) struct Forks {
+    /// The end of the last fork, and that of the last one in which both sides have served clients. `u64::MAX` while it lasts.
+    ends: [u64; 2],
+    /// The hosts that have served a client during this fork, each as the only voter.
+    serving: BTreeSet<usize>,
+}
+
+impl Forks {
+    pub fn is_open(&self) -> bool {
+        self.ends[0] == u64::MAX
+    }
+
+    pub fn note_service(&mut self, host: usize) {
+        self.serving.insert(host);
+        if self.is_open() && self.serving.len() > 1 {
+            self.ends[1] = u64::MAX;
+        }
+    }
+
+    pub fn close(&mut self, now: u64) {
+        self.ends = self.ends.map(|end| end.min(now));
+        self.serving.clear();
+    }
+
+    /// True if a fork has ended after that time, or still lasts.
+    pub fn any_since(&self, time: u64) -> bool {
+        self.ends[0] > time
+    }
+
+    /// The same for a fork in which both sides have served clients.
+    pub fn two_sided_since(&self, time: u64) -> bool {
+        self.ends[1] > time
+    }
 }
 
 #[derive(Default)]
 pub(super) struct History {
     pub counts: Counts,
-    messages: Vec<Published>,
-    latest: BTreeMap<(Audience, String), u64>,
-    /// The latest message of each client in the sink.
-    latest_rows: BTreeMap<u64, u64>,
-    wills_expected: BTreeSet<String>,
-    /// With their packet identifiers.
-    wills_delivered: BTreeMap<String, u16>,
+    pub audiences: BTreeSet<Audience>,
+    /// By their numbers, which are their payloads.
+    pub messages: Vec<Published>,
+    pub forks: Forks,
 }
 
 impl History {
-    /// Returns the number and the topic of a new message. Only the root `t` has subscribers.
-    pub fn publish(&mut self, root: char, publisher: usize, qos: QoS) -> (u64, String) {
-        let topic = format!("{root}/{publisher}/{}", qos as u8);
+    /// Returns the number of a new message.
+    pub fn publish(&mut self, topic: &str, qos: QoS, delay: Option<u64>, now: u64) -> u64 {
         self.messages.push(Published {
-            topic: topic.clone(),
+            topic: topic.into(),
             qos,
-            is_acknowledged: false,
+            sent_at: now,
+            delay,
+            acknowledged_at: None,
             receivers: Vec::new(),
-            is_late: false,
             was_refused: false,
-            awaits_row: true,
+            awaits_row: Rule::selects(topic),
+            is_waived: false,
         });
-        (self.messages.len() as u64 - 1, topic)
+        self.messages.len() as u64 - 1
     }
 
-    pub fn acknowledge(&mut self, number: u64) {
-        self.counts.acknowledged += 1;
-        let message = &mut self.messages[number as usize];
-        message.is_acknowledged = true;
-        assert!(!message.is_late, "message {number} keeps the order");
+    pub fn message(&self, number: u64) -> &Published {
+        &self.messages[number as usize]
     }
 
-    pub fn expect_will(&mut self, client: &str) {
-        self.wills_expected.insert(format!("w/{client}"));
+    pub fn message_mut(&mut self, payload: &[u8]) -> &mut Published {
+        &mut self.messages[number_of(payload) as usize]
     }
 
-    /// A will comes again if its PUBACK is lost, with the same packet identifier. With another one it was published twice.
-    pub fn deliver_will(&mut self, topic: &str, packet_id: u16) {
-        assert!(Audience::Wills.wants(topic), "the subscriber of wills has a filter for {topic}");
-        self.counts.wills += 1;
-        let first = *self.wills_delivered.entry(topic.into()).or_insert(packet_id);
-        assert!(packet_id == first || self.counts.alone > 0, "the will {topic} is published once");
-    }
-
-    pub fn deliver(&mut self, audience: Audience, topic: &str, payload: &[u8]) {
-        assert!(audience.wants(topic), "{audience:?} has a filter for {topic}");
-        let number = number_of(payload);
-        let message = &mut self.messages[number as usize];
-        assert_eq!(message.topic, topic);
-        if message.receivers.contains(&audience) {
-            return assert!(
-                message.qos == QoS::AtLeastOnce || self.counts.alone > 0,
-                "{audience:?} gets the QoS 2 message {number} once"
-            );
-        }
-        message.receivers.push(audience);
-        let latest = self.latest.entry((audience, topic.into())).or_default();
-        message.is_late |=
-            number < *latest && audience != Audience::Group && !message.was_refused && self.counts.alone == 0;
-        *latest = number.max(*latest);
-        assert!(
-            !(message.is_late && message.is_acknowledged),
-            "message {number} keeps the order for {audience:?}"
-        );
-    }
-
-    pub fn refuse(&mut self, payload: &[u8]) {
-        self.messages[number_of(payload) as usize].was_refused = true;
-    }
-
-    pub fn pass_without_rule(&mut self, payload: &[u8]) {
-        self.messages[number_of(payload) as usize].awaits_row = false;
-    }
-
-    /// First copies keep the order of their client across its topics, except dead letters that are sent again.
-    pub fn insert(&mut self, row: Row) {
-        self.counts.rows += 1;
-        let (number, latest) = (row.message, self.latest_rows.entry(row.client).or_default());
-        let message = &mut self.messages[number as usize];
-        let is_ordered = std::mem::take(&mut message.awaits_row) && !row.is_bad() && !message.was_refused;
-        message.is_late |= is_ordered && number < *latest && self.counts.alone == 0;
-        *latest = number.max(*latest);
-        assert!(
-            !(message.is_late && message.is_acknowledged),
-            "message {number} keeps the order for the sink"
-        );
+    /// The acknowledged messages with their numbers.
+    pub fn acknowledged(&self) -> impl Iterator<Item = (u64, &Published)> {
+        (0..).zip(&self.messages).filter(|(_, message)| message.acknowledged_at.is_some())
     }
 
     /// The acknowledged messages that the sink lacks.
     pub fn missing_rows(&self) -> impl Iterator<Item = u64> {
-        (0..)
-            .zip(&self.messages)
-            .filter(|(_, message)| message.is_acknowledged && message.awaits_row)
-            .map(|(number, _)| number)
-    }
-
-    /// An acknowledged message or a will that has not arrived.
-    pub fn missing(&self) -> Option<String> {
-        let mut acknowledged =
-            self.messages.iter().enumerate().filter(|(_, message)| message.is_acknowledged);
-        let message = acknowledged.find_map(|(number, message)| {
-            let audience = Audience::ALL
-                .into_iter()
-                .find(|a| !message.receivers.contains(a) && a.wants(&message.topic))?;
-            Some(format!("message {number} for {audience:?}"))
-        });
-        let will = || self.wills_expected.iter().find(|topic| !self.wills_delivered.contains_key(*topic));
-        message.or_else(|| will().cloned())
+        self.acknowledged().filter(|(_, message)| message.awaits_row).map(|(number, _)| number)
     }
 
     pub fn count(&mut self, event: &Event) {
@@ -192,7 +182,9 @@ impl History {
             Event::Installed { .. } => self.counts.snapshots += 1,
             Event::Recovered { .. } => self.counts.recoveries += 1,
             Event::Diverged => panic!("the log has one history"),
-            Event::Alone { .. } => self.counts.alone += 1,
+            Event::Alone { .. } => {
+                (self.counts.alone, self.forks.ends[0]) = (self.counts.alone + 1, u64::MAX)
+            }
             Event::Merged => self.counts.merges += 1,
             Event::BlobsDamaged(_) => self.counts.repairs += 1,
             Event::BlobsLost(_) | Event::Discarded | Event::Founded | Event::Damaged | Event::OldCopy => {}
@@ -200,6 +192,7 @@ impl History {
     }
 }
 
-fn number_of(payload: &[u8]) -> u64 {
+/// The payload of a message is its number.
+pub(super) fn number_of(payload: &[u8]) -> u64 {
     u64::from_be_bytes(payload.try_into().expect("a number"))
 }

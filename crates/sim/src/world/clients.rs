@@ -1,11 +1,14 @@
 //! Connections between clients and nodes, from both ends.
 
-use broker::ConnInfo;
-use mqtt::Packet;
+use std::sync::Arc;
+
+use broker::{Cause, ConnId, ConnInfo, DropReason, Input, Zone};
 use mqtt::session::OutputBuffer;
+use mqtt::{Packet, Version};
 use rand::RngExt;
 
-use super::{ClientStream, Event, EventKey, World};
+use super::{ClientStream, Event, EventKey, Report, World};
+use crate::process::Worker;
 use crate::shard_io::Socket;
 use crate::traffic;
 
@@ -22,14 +25,31 @@ impl World {
         let bytes = self.clients[client].connect(attempt, host, clean);
         self.oracle.sessions[client].nodes.insert(host, u64::MAX);
         self.log(|| format!("c{client} connects to n{host}{}", if clean { " clean" } else { "" }));
+        self.open_stream(attempt, host, Some(client), self.zone.clone(), bytes);
+    }
+
+    /// Opens a connection about which the world gives [`Report`]s. `connect` makes the CONNECT for the number of the attempt.
+    pub fn open(&mut self, host: usize, zone: Arc<Zone>, connect: impl FnOnce(u64) -> Vec<u8>) {
+        self.last_id += 1;
+        self.open_stream(self.last_id, host, None, zone, connect(self.last_id));
+    }
+
+    fn open_stream(
+        &mut self,
+        attempt: u64,
+        host: usize,
+        client: Option<usize>,
+        zone: Arc<Zone>,
+        connect: Vec<u8>,
+    ) {
         let run = self.hosts[host].run;
         let (greeting, last_arrival) = (Vec::new(), [0; 2]);
-        let stream = ClientStream { client, host, run, shard: None, greeting, last_arrival };
+        let stream = ClientStream { client, zone, host, run, shard: None, greeting, last_arrival };
         self.client_streams.insert(attempt, stream);
         if self.hosts[host].process.is_none() {
             return self.break_client_stream(attempt);
         }
-        self.client_sends(attempt, bytes, false, 0);
+        self.client_sends(attempt, connect, false, 0);
     }
 
     /// Sends bytes of a client, after a pause.
@@ -43,13 +63,18 @@ impl World {
     }
 
     /// Sends bytes of a node to a client.
-    pub(super) fn node_sends(&mut self, attempt: u64, bytes: Vec<u8>, end: bool) {
+    pub(super) fn node_sends(&mut self, attempt: u64, bytes: Vec<u8>, cause: Option<Cause>) {
         let delay = self.rng.random_range(1..4);
         let now = self.now;
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         stream.last_arrival[1] = stream.last_arrival[1].max(now + delay);
         let at = stream.last_arrival[1];
-        self.push(at, Event::ToClient { attempt, bytes, end });
+        if stream.client.is_none() {
+            let host = stream.host;
+            self.reports
+                .push_back(cause.map_or(Report::Served { host }, |cause| Report::Closed { attempt, cause }));
+        }
+        self.push(at, Event::ToClient { attempt, bytes, end: cause.is_some() });
     }
 
     /// Breaks a client's connection. Bytes in flight are lost.
@@ -72,17 +97,18 @@ impl World {
 
     pub(super) fn node_receives(&mut self, attempt: u64, bytes: &[u8], end: bool) {
         let Some(stream) = self.client_streams.get(&attempt) else { return };
-        let (host, client) = (stream.host, stream.client);
+        let host = stream.host;
         if !self.runs(host, stream.run) {
             return;
         }
+        let is_refused = stream.shard.is_none() && !self.admits_clients(host);
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         match stream.shard {
             None if end => {}
+            None if is_refused => self.break_client_stream(attempt),
             None => {
                 stream.greeting.extend_from_slice(bytes);
-                let id = self.clients[client].id.clone();
-                self.accept(attempt, &id);
+                self.accept(attempt);
             }
             Some(shard) => {
                 let Some((process, now)) = self.process(host) else { return };
@@ -100,14 +126,14 @@ impl World {
     }
 
     /// Decodes the CONNECT of a new connection, and passes the connection to the client's home shard.
-    fn accept(&mut self, attempt: u64, id: &str) {
+    fn accept(&mut self, attempt: u64) {
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         let (host, greeting) = (stream.host, std::mem::take(&mut stream.greeting));
         let frame = mqtt::frame(&greeting, 1 << 20).expect("clients send packets").expect("in one piece");
         let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else {
             unreachable!("the CONNECT is valid")
         };
-        let zone = self.zone.clone();
+        let (id, zone) = (connect.client_id, stream.zone.clone());
         let Some((process, now)) = self.process(host) else { return };
         let shard = process.home_shard(id);
         let conn = process.workers[shard].io.add_socket(Socket {
@@ -116,7 +142,9 @@ impl World {
             input: greeting[frame.length..].to_vec(),
             out: OutputBuffer::default(),
             paused: false,
-            ended: false,
+            blocked_since: None,
+            quorum_wait: zone.session_quorum_wait.as_millis() as u64,
+            ended: None,
         });
         let info = ConnInfo {
             client_id: id.to_owned(),
@@ -135,13 +163,13 @@ impl World {
     }
 
     /// Gives the received packets of a connection to its shard. Returns true if there were any.
-    pub(super) fn read_socket(&mut self, host: usize, shard: usize, conn: broker::ConnId) -> bool {
+    pub(super) fn read_socket(&mut self, host: usize, shard: usize, conn: ConnId) -> bool {
         let mut any = false;
         loop {
             let Some(process) = &mut self.hosts[host].process else { return any };
             let slot = process.workers[shard].io.sockets.get_mut(conn.0 as usize);
             let Some(socket) = slot.and_then(Option::as_mut) else { return any };
-            if socket.paused || socket.ended {
+            if socket.paused || socket.ended.is_some() {
                 return any;
             }
             let (input, version) = (std::mem::take(&mut socket.input), socket.version);
@@ -150,9 +178,12 @@ impl World {
                 socket.input = input;
                 return any;
             };
-            socket.input = input[frame.length..].to_vec();
-            any = true;
             let packet = Packet::decode(version, &frame).expect("clients send valid packets");
+            if self.awaits_buffer(host, shard, conn, &packet) {
+                self.keep_input(host, shard, conn, &input);
+                return any;
+            }
+            any = true;
             let published = match &packet {
                 Packet::Publish(publish) => traffic::number_of(publish.payload),
                 _ => None,
@@ -160,8 +191,9 @@ impl World {
             if let Some(message) = published {
                 traffic::node_receives(self, host, message, attempt);
             }
-            let Some((process, now)) = self.process(host) else { return any };
-            process.shard_input(shard, now, |shard, now, fx| shard.packet(conn, packet, now, fx));
+            let bytes = if self.has_bursts { &input } else { &input[..frame.length] };
+            let used = self.take_packets(host, shard, conn, packet, Input { bytes, packet: frame.length });
+            self.keep_input(host, shard, conn, &input[used..]);
             if let (Some(message), Some(process)) = (published, &self.hosts[host].process)
                 && let Some(known) = self.oracle.messages.get_mut(&message)
                 && known.retain
@@ -172,9 +204,69 @@ impl World {
         }
     }
 
+    fn keep_input(&mut self, host: usize, shard: usize, conn: ConnId, rest: &[u8]) {
+        let Some(process) = &mut self.hosts[host].process else { return };
+        process.workers[shard].io.sockets[conn.0 as usize]
+            .iter_mut()
+            .for_each(|socket| socket.input = rest.to_vec());
+    }
+
+    /// Returns true if a PUBLISH has to wait, as the buffer of its rule takes no records. After `session_quorum_wait` the shard refuses
+    /// it. Every second connection runs into a full buffer instead, like a message whose record the node has not foreseen.
+    fn awaits_buffer(&mut self, host: usize, shard: usize, conn: ConnId, packet: &Packet<'_>) -> bool {
+        let Some(Worker { shard, io }) =
+            self.hosts[host].process.as_mut().map(|process| &mut process.workers[shard])
+        else {
+            return false;
+        };
+        let (Some(rule), Some(socket), Packet::Publish(publish)) =
+            (&io.rule, &mut io.sockets[conn.0 as usize], packet)
+        else {
+            return false;
+        };
+        let blockage = rule.blockage(shard, publish.topic);
+        let is_full = blockage == Some(DropReason::BufferFull);
+        let blockage = blockage.filter(|_| !is_full || conn.0.is_multiple_of(2));
+        socket.blocked_since = blockage.map(|_| socket.blocked_since.unwrap_or(self.now));
+        let waits = socket.blocked_since.is_some_and(|since| self.now < since + socket.quorum_wait);
+        shard.refuse_next_publish(blockage.filter(|_| !waits));
+        self.reports.extend((is_full && !waits).then_some(Report::BufferFull));
+        waits
+    }
+
+    /// Gives a shard a packet, and the rest of its burst. Returns the length of all of them.
+    fn take_packets(
+        &mut self,
+        host: usize,
+        shard: usize,
+        conn: ConnId,
+        packet: Packet<'_>,
+        input: Input<'_>,
+    ) -> usize {
+        let Input { bytes, packet: mut used } = input;
+        let Some((process, now)) = self.process(host) else { return used };
+        let is_refused = process.shard_input(shard, now, |shard, now, fx| {
+            let refused = shard.stats().durable_refused;
+            used += shard.packets(conn, packet, input, now, fx);
+            shard.stats().durable_refused > refused
+        });
+        // Before 5.0 a refusal ends the connection.
+        let version =
+            process.workers[shard].io.sockets[conn.0 as usize].as_ref().map(|socket| socket.version);
+        if is_refused && version == Some(Version::V5) {
+            self.reports.extend(payloads(&bytes[..used]).map(Report::Refused));
+        }
+        used
+    }
+
     pub(super) fn client_receives(&mut self, attempt: u64, bytes: &[u8], end: bool) {
         let Some(stream) = self.client_streams.get(&attempt) else { return };
-        let client = stream.client;
+        let Some(client) = stream.client else {
+            if end {
+                self.client_streams.remove(&attempt);
+            }
+            return self.reports.push_back(Report::Arrived { attempt, bytes: bytes.to_vec(), is_end: end });
+        };
         let is_current =
             |world: &World| world.clients[client].conn.as_ref().is_some_and(|conn| conn.attempt == attempt);
         if is_current(self) && !bytes.is_empty() {
@@ -188,4 +280,14 @@ impl World {
             }
         }
     }
+}
+
+/// The payloads of the messages among some packets of MQTT 5.0.
+fn payloads(mut packets: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    std::iter::from_fn(move || {
+        let frame = mqtt::frame(packets, usize::MAX).ok()??;
+        packets = &packets[frame.length..];
+        let Ok(Packet::Publish(publish)) = Packet::decode(Version::V5, &frame) else { return None };
+        Some(publish.payload.to_vec())
+    })
 }

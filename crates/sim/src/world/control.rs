@@ -101,7 +101,13 @@ impl World {
                     let former = self.outcomes.insert(command, outcome);
                     assert!(former.is_none(), "a command has one outcome");
                 }
-                NodeEffect::Event(event) => self.log(|| format!("n{host}: {event:?}")),
+                NodeEffect::Event(event) => {
+                    self.log(|| format!("n{host}: {event:?}"));
+                    self.hosts[host]
+                        .replicated_mut()
+                        .into_iter()
+                        .for_each(|own| own.members_may_differ = true);
+                }
                 NodeEffect::Persist(state) => self.hosts[host].disk.state = Some(state),
             }
         }

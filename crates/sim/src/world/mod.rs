@@ -3,74 +3,48 @@
 
 mod clients;
 mod control;
+mod event;
 mod exclusive;
 mod node;
+mod replica;
+mod report;
+mod stopping;
 mod streams;
 mod wipe;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use broker::{SessionDurability, Zone};
-use cluster::{Cause, Command, CommandId, DialId, NodeName, Now, Outcome};
+use cluster::{Cause, Command, CommandId, Now, Outcome};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::check;
 use crate::client::Client;
-use crate::control::{DiskRecord, ShardMessage};
+use crate::control::ShardMessage;
 use crate::faults::{self, FaultKinds};
-use crate::network::{Conditions, End, Network, Segment};
+use crate::network::{Conditions, Network, Role};
 use crate::oracle::Oracle;
-use crate::process::{Disk, Host, Process};
-use crate::shard_io::ControlMessage;
+use crate::process::{Host, Process};
 use crate::traffic;
+pub use event::Event;
+use event::{EventKey, Priority};
+pub use report::Report;
+pub use stopping::AfterStop;
 
 /// Wall clock at the start of a run, in milliseconds since 1970.
 const EPOCH: u64 = 1_700_000_000_000;
+/// Events of a run above which a node is taken to spin. A run has some ten thousand.
+const STEPS_MAX: u64 = 1_000_000;
 /// Lines that the trace keeps.
-const TRACE_LINES: usize = 10_000;
-
-pub enum Event {
-    /// A segment arrives at end `to` of a stream.
-    Arrive { stream: u64, to: usize, segment: Segment },
-    /// One end notices that its stream has broken.
-    Broken { end: End },
-    /// A node's dial to another node ends.
-    Dialled { host: usize, run: u64, dial: DialId, name: NodeName, timed_out: bool },
-    /// The dial of a data lane ends.
-    LaneDialled { host: usize, run: u64, shard: usize, slot: u16, timed_out: bool },
-    /// A timer of a node may be due.
-    Wake { host: usize, run: u64 },
-    /// Messages of a shard reach control.
-    ToControl { host: usize, run: u64, shard: usize, messages: Vec<ControlMessage> },
-    /// A message of control or of a sibling reaches a shard.
-    ToShard { host: usize, run: u64, shard: usize, message: ShardMessage },
-    /// Records are on disk. The tickets are those of the shards that wait for them.
-    Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, broker::Ticket)> },
-    /// Bytes of a client reach its node; `end` closes the connection.
-    ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
-    /// Bytes of a node reach a client; `end` closes the connection.
-    ToClient { attempt: u64, bytes: Vec<u8>, end: bool },
-    /// A client does something.
-    Act { client: usize },
-    /// A fault begins or ends.
-    Fault,
-}
-
-/// Orders events of the same millisecond.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Priority {
-    /// Deferred until the process continues after a pause.
-    Deferred,
-    Normal,
-}
-
-/// Time, priority and number of an event.
-type EventKey = (u64, Priority, u64);
+const TRACE_LINES: usize = 50_000;
 
 /// The network connection between a client and a node.
 struct ClientStream {
-    client: usize,
+    /// One of [`World::clients`]. Without one, the world gives [`Report`]s about the connection.
+    client: Option<usize>,
+    zone: Arc<Zone>,
     host: usize,
     run: u64,
     /// The client's home shard, after CONNECT.
@@ -98,8 +72,11 @@ pub struct World {
     /// a message may be in flight, for which the driver of a real node waits.
     pub keeps_sessions: bool,
     pub outcomes: BTreeMap<CommandId, Outcome>,
-    pub zone: std::sync::Arc<Zone>,
+    pub zone: Arc<Zone>,
     pub shards: usize,
+    /// A shard takes the packets that have arrived together as bursts.
+    pub has_bursts: bool,
+    pub reports: VecDeque<Report>,
     pub trace: Option<VecDeque<String>>,
     pub steps: u64,
     events: BTreeMap<EventKey, Event>,
@@ -129,23 +106,41 @@ impl World {
         let is_stored = (crate::STORED..crate::OPERATIONS).contains(&seed);
         let session_durability = if is_stored { SessionDurability::Local } else { SessionDurability::Memory };
         let mut world = World {
+            oracle: Oracle::new(clients.len()),
+            clients,
+            fault_kinds,
+            uses_exclusive: (crate::EXCLUSIVE..crate::STORED).contains(&seed),
+            keeps_sessions: is_stored && shards == 1,
+            zone: Arc::new(Zone { exclusive_subscription: true, session_durability, ..Zone::default() }),
+            ..World::empty(seed, rng, shards, is_traced)
+        };
+        world.oracle.keeps_sessions = world.keeps_sessions;
+        for n in 0..count {
+            let skew = world.rng.random_range(0..2_000);
+            world.hosts.push(Host::new(&format!("n{n}@h"), skew));
+            world.start(n);
+        }
+        world
+    }
+
+    /// Creates a world without hosts and clients, whose nodes will have so many shards.
+    pub fn empty(seed: u64, rng: StdRng, shards: usize, is_traced: bool) -> World {
+        World {
             seed,
             now: 1,
             hosts: Vec::new(),
             network: Network::default(),
-            oracle: Oracle::new(clients.len()),
-            clients,
-            fault_kinds,
+            oracle: Oracle::default(),
+            clients: Vec::new(),
+            fault_kinds: FaultKinds::NONE,
             chaos: false,
-            uses_exclusive: (crate::EXCLUSIVE..crate::STORED).contains(&seed),
-            keeps_sessions: is_stored && shards == 1,
+            uses_exclusive: false,
+            keeps_sessions: false,
             outcomes: BTreeMap::new(),
-            zone: std::sync::Arc::new(Zone {
-                exclusive_subscription: true,
-                session_durability,
-                ..Zone::default()
-            }),
+            zone: Arc::default(),
             shards,
+            has_bursts: false,
+            reports: VecDeque::new(),
             trace: is_traced.then(VecDeque::new),
             steps: 0,
             events: BTreeMap::new(),
@@ -153,26 +148,7 @@ impl World {
             client_streams: BTreeMap::new(),
             queues: BTreeMap::new(),
             rng,
-        };
-        world.oracle.keeps_sessions = world.keeps_sessions;
-        for n in 0..count {
-            let name = NodeName::parse(&format!("n{n}@h")).expect("it is a name");
-            let skew = world.rng.random_range(0..2_000);
-            let disk = Disk::default();
-            let host = Host {
-                name,
-                disk,
-                process: None,
-                run: 0,
-                paused_until: 0,
-                skew,
-                has_no_power: false,
-                is_scrapped: false,
-            };
-            world.hosts.push(host);
-            world.start(n);
         }
-        world
     }
 
     /// Adds a line to the trace, if there is one.
@@ -203,35 +179,34 @@ impl World {
         self.events.insert((at.max(self.now), Priority::Normal, self.last_id), event);
     }
 
-    /// Schedules an event for a paused process. It comes before the other events of that time.
-    fn defer(&mut self, until: u64, event: Event) {
-        self.last_id += 1;
-        self.events.insert((until, Priority::Deferred, self.last_id), event);
-    }
-
     /// Runs all events up to a time. Stops at the first violation.
     pub fn run_until(&mut self, until: u64) {
-        while self.oracle.violation.is_none() {
-            let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= until) else { break };
-            self.now = entry.key().0;
-            let event = entry.remove();
-            self.steps += 1;
-            if let Some(host) = self.host_of(&event)
-                && self.hosts[host].paused_until > self.now
-            {
-                self.defer(self.hosts[host].paused_until, event);
-                continue;
-            }
-            if self.has_fault() {
-                self.oracle.disturbed_at = self.oracle.disturbed_at.max(self.now);
-            }
-            self.handle(event);
-            if self.steps.is_multiple_of(64) {
-                check::limits::now(self);
-                check::exclusive::now(self);
-            }
-        }
+        while self.oracle.violation.is_none() && self.step(until) {}
         self.now = self.now.max(until);
+    }
+
+    /// Runs the next event. Returns false if there is none up to that time.
+    pub fn step(&mut self, until: u64) -> bool {
+        let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= until) else {
+            return false;
+        };
+        let ((at, priority, id), event) = entry.remove_entry();
+        (self.now, self.steps) = (at, self.steps + 1);
+        let blocked_until = self.blocked_until(&event);
+        if blocked_until > at {
+            self.events.insert((blocked_until, priority.min(Priority::Deferred { since: at }), id), event);
+            return true;
+        }
+        if self.has_fault() {
+            self.oracle.disturbed_at = self.oracle.disturbed_at.max(self.now);
+        }
+        self.handle(event);
+        if self.steps.is_multiple_of(64) {
+            check::limits::now(self);
+            check::exclusive::now(self);
+            assert!(self.steps < STEPS_MAX, "the nodes come to rest between their inputs");
+        }
+        true
     }
 
     /// True if the network or a node has a fault now.
@@ -243,20 +218,37 @@ impl World {
             || self.hosts.iter().any(is_down)
     }
 
-    /// Returns the host whose process handles an event.
-    fn host_of(&self, event: &Event) -> Option<usize> {
+    /// Returns the time until which an event waits, as its process is paused or its shard is busy.
+    fn blocked_until(&self, event: &Event) -> u64 {
+        let Some((host, shard)) = self.receiver_of(event) else { return 0 };
+        let host = &self.hosts[host];
+        let busy_until = host.process.as_ref().zip(shard).map_or(0, |(process, n)| process.busy_until(n));
+        host.paused_until.max(busy_until)
+    }
+
+    /// Returns the host whose process handles an event, and the shard if the event is for one.
+    fn receiver_of(&self, event: &Event) -> Option<(usize, Option<usize>)> {
         match event {
             Event::Arrive { stream, to, .. } => {
-                self.network.streams.get(stream).map(|stream| stream.ends[*to].host)
+                let end = self.network.streams.get(stream)?.ends[*to];
+                let shard = match end.role {
+                    Role::LaneIn { shard, .. } | Role::LaneOut { shard, .. } => Some(shard),
+                    Role::Control(_) => None,
+                };
+                Some((end.host, shard))
             }
-            Event::Broken { end } => Some(end.host),
+            Event::Broken { end } => Some((end.host, None)),
             Event::Dialled { host, .. }
             | Event::LaneDialled { host, .. }
             | Event::Wake { host, .. }
             | Event::ToControl { host, .. }
-            | Event::ToShard { host, .. }
-            | Event::Stored { host, .. } => Some(*host),
-            Event::ToNode { attempt, .. } => self.client_streams.get(attempt).map(|stream| stream.host),
+            | Event::ToSinkTask { host, .. }
+            | Event::Stored { host, .. } => Some((*host, None)),
+            Event::ToShard { host, shard, .. } => Some((*host, Some(*shard))),
+            Event::ToReplica { host, .. } | Event::StopStep { host, .. } => Some((*host, Some(0))),
+            Event::ToNode { attempt, .. } => {
+                self.client_streams.get(attempt).map(|stream| (stream.host, stream.shard.or(Some(0))))
+            }
             Event::ToClient { .. } | Event::Act { .. } | Event::Fault => None,
         }
     }
@@ -293,6 +285,23 @@ impl World {
                         self.shard_message(host, shard, ShardMessage::Stored(ticket));
                     }
                     self.drain(host);
+                }
+            }
+            Event::ToReplica { host, run, input } => {
+                if self.runs(host, run) {
+                    self.replica_input(host, input);
+                    self.drain(host);
+                }
+            }
+            Event::ToSinkTask { host, run, input } => {
+                if self.runs(host, run) {
+                    self.sink_task_input(host, input);
+                    self.drain(host);
+                }
+            }
+            Event::StopStep { host, run } => {
+                if self.runs(host, run) {
+                    self.stop_step(host);
                 }
             }
             Event::ToNode { attempt, bytes, end } => self.node_receives(attempt, &bytes, end),
@@ -349,7 +358,7 @@ impl World {
         let known = &mut self.hosts[host];
         known.run += 1;
         known.has_no_power = false;
-        known.process = Some(Process::start(&known.name, &known.disk, known.run, shards, now, rng));
+        known.process = Some(Process::start(known, shards, now, rng));
         self.disturb(format!("n{host} starts"));
         // The host resets the streams of the former run.
         let old = self.streams_with(|end| end.host == host);
@@ -367,7 +376,11 @@ impl World {
         self.hosts[host].has_no_power = loses_power;
         self.hosts[host].paused_until = 0;
         self.oracle.node_lost(host, self.now, false);
-        if !loses_power {
+        if loses_power {
+            let disk = &mut self.hosts[host].disk;
+            disk.journal.lose_power(&mut self.rng);
+            disk.delayed.lose_power(self.now);
+        } else {
             let streams = self.streams_with(|end| end.host == host);
             self.break_streams(&streams);
         }

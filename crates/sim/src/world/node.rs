@@ -4,7 +4,7 @@ use broker::StoredSessions;
 use cluster::bus::lane::Lane;
 use rand::RngExt;
 
-use super::{Event, World};
+use super::{Event, Report, World};
 use crate::control::ShardMessage;
 use crate::network::{Role, Segment};
 use crate::process::Host;
@@ -26,7 +26,8 @@ impl World {
             process.node_input(now, |node, fx| node.expire(now, fx));
         }
         for n in 0..process.workers.len() {
-            if process.workers[n].shard.wake_at().is_some_and(|wake| wake.0 <= at) {
+            if process.workers[n].shard.wake_at().is_some_and(|wake| wake.0.max(process.busy_until(n)) <= at)
+            {
                 process.shard_input(n, now, |shard, now, fx| shard.expire(now, fx));
             }
             let io = &mut process.workers[n].io;
@@ -45,7 +46,9 @@ impl World {
     }
 
     pub(super) fn shard_message(&mut self, host: usize, shard: usize, message: ShardMessage) {
-        self.log(|| format!("n{host}.{shard} gets {message:?}"));
+        if !matches!(message, ShardMessage::Notices(_)) {
+            self.log(|| format!("n{host}.{shard} gets {message:?}"));
+        }
         let Some((process, now)) = self.process(host) else { return };
         process.shard_input(shard, now, |shard, now, fx| match message {
             ShardMessage::Forward { from, bytes } => shard.forwarded(from, &bytes.0, fx),
@@ -55,6 +58,7 @@ impl World {
             }
             ShardMessage::ExclusiveEnded { ticket, filter } => shard.exclusive_ended(ticket, &filter, fx),
             ShardMessage::Stored(ticket) => shard.release(ticket, mqtt::Reason::Success, now, fx),
+            ShardMessage::Notices(notices) => shard.receive_notices(notices.0, now, fx),
             ShardMessage::Handoff { from, bytes } => shard.receive_handoff(from, &bytes.0, now, fx),
             ShardMessage::PeerClaim { peer, client, stamp } => {
                 shard.peer_claim(peer, &client.as_str().into(), stamp, now, fx)
@@ -94,6 +98,7 @@ impl World {
                 abandoned.iter().for_each(|change| control.interest.apply(change));
             }
             any |= self.flush_shards(host);
+            any |= self.replicate(host);
             if !any {
                 break;
             }
@@ -111,7 +116,10 @@ impl World {
         for shard in 0..shards {
             self.store_sessions(host, shard);
             let Some(process) = &mut self.hosts[host].process else { return false };
+            let is_free = process.busy_until(shard) <= self.now;
             let io = &mut process.workers[shard].io;
+            let unrecorded = io.rule.iter_mut().flat_map(|rule| rule.unrecorded.drain(..));
+            self.reports.extend(unrecorded.map(Report::Unrecorded));
             let messages = std::mem::take(&mut io.to_control);
             let siblings = std::mem::take(&mut io.to_siblings);
             let from = io.destination;
@@ -119,12 +127,12 @@ impl World {
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };
                 let bytes = socket.out.take_bytes();
-                if !bytes.is_empty() || socket.ended {
+                if !bytes.is_empty() || socket.ended.is_some() {
                     outputs.push((socket.attempt, bytes, socket.ended));
                 }
-                if socket.ended {
+                if socket.ended.is_some() {
                     *slot = None;
-                } else if !socket.paused && !socket.input.is_empty() {
+                } else if is_free && !socket.paused && !socket.input.is_empty() {
                     readable.push(conn as u32);
                 }
             }
@@ -169,11 +177,16 @@ impl World {
 
     /// Sends the new records to the disk, with the tickets of the shards that wait for them.
     fn flush_records(&mut self, host: usize) {
-        let Some(process) = &mut self.hosts[host].process else { return };
+        let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
         let run = process.run;
         let records = std::mem::take(&mut process.control.store.unsynced);
         let mut tickets = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {
+            worker
+                .io
+                .delayed
+                .drain(..)
+                .for_each(|(key, message)| disk.delayed.insert(key, message, self.now));
             tickets.extend(worker.io.storing.drain(..).map(|ticket| (shard, ticket)));
         }
         if !records.is_empty() || !tickets.is_empty() {
@@ -187,7 +200,7 @@ impl World {
     /// Creates and dials missing data lanes, and sends the output of all lanes.
     fn flush_lanes(&mut self, host: usize) {
         let Some(process) = &mut self.hosts[host].process else { return };
-        let (run, epoch, at) = (process.run, process.incarnation, self.now);
+        let (run, epoch, at) = (process.run, process.lane_epoch(self.now), self.now);
         let serving: Vec<_> = process.control.serving.keys().copied().collect();
         let slots: Vec<_> = serving.iter().map(|peer| (*peer, process.control.slot(*peer))).collect();
         let (mut dials, mut sends) = (Vec::new(), Vec::new());

@@ -93,7 +93,10 @@ impl World {
                 else {
                     return;
                 };
-                for frame in frames.0 {
+                if let (Role::LaneIn { peer, .. }, Some(replicated)) = (end.role, &mut process.replicated) {
+                    replicated.frames.extend(frames.replica.into_iter().map(|frame| (peer, frame)));
+                }
+                for frame in frames.forwarded {
                     process.shard_input(shard, now, |shard, _, fx| shard.forwarded(from, &frame, fx));
                 }
             }
@@ -261,8 +264,8 @@ impl World {
         ];
         self.network.connect(stream, ends);
         let mut old = None;
-        if let Some((process, _)) = self.process(*to) {
-            let epoch = process.incarnation;
+        if let Some((process, now)) = self.process(*to) {
+            let epoch = process.lane_epoch(now.at);
             let lanes = &mut process.workers[target].io.lanes_in;
             let key = (dialling.id, lane);
             if lanes.get(&key).is_some_and(|known| known.incarnation != dialling.incarnation) {

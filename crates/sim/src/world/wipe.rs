@@ -1,11 +1,9 @@
 //! A node that joins or leaves a cluster deletes all its data.
 
-use std::collections::BTreeMap;
-
 use cluster::Wipe;
 
 use super::{Event, World};
-use crate::control::RetainedStore;
+use crate::control::{CLIENTS, RetainedStore, ShardMessage};
 use crate::network::Role;
 
 impl World {
@@ -19,6 +17,7 @@ impl World {
         for shard in 0..process.workers.len() {
             process.shard_input(shard, now, |shard, now, fx| shard.wipe(now, fx));
         }
+        self.wipe_replica(host, why);
         while self.handle_control_messages(host) {}
         if let Some((process, _)) = self.process(host) {
             let control = &mut process.control;
@@ -33,8 +32,11 @@ impl World {
             worker.io.storing.clear();
         }
         let control = &mut process.control;
+        // The id of a replicated session stays claimed until the Raft log has confirmed the end of its connection.
+        let mut tables =
+            control.own_tables.iter().filter(|(id, _)| **id != CLIENTS || process.replicated.is_none());
         assert!(
-            control.own_tables.values().all(BTreeMap::is_empty),
+            tables.all(|(_, table)| table.is_empty()),
             "an empty node owns nothing: {:?}",
             control.own_tables
         );
@@ -43,6 +45,9 @@ impl World {
         control.sync_requests.clear();
         control.store = RetainedStore::default();
         process.node_input(now, |node, fx| node.wiped(now, fx));
+        for (key, value) in &process.control.own_tables[&CLIENTS] {
+            process.node.changed(CLIENTS, key, None, Some(value));
+        }
         self.hosts[host].disk.retained.clear();
         let streams = self.streams_with(|end| end.host == host && !matches!(end.role, Role::Control(_)));
         self.break_streams(&streams);
@@ -52,14 +57,14 @@ impl World {
     /// the old cluster. Returns true if there were any.
     fn handle_control_messages(&mut self, host: usize) -> bool {
         let is_inside = |event: &Event| match event {
+            Event::ToShard { message: ShardMessage::Notices(_), .. } => false,
             Event::ToControl { host: of, .. }
             | Event::ToShard { host: of, .. }
             | Event::Stored { host: of, .. } => *of == host,
             _ => false,
         };
-        let keys: Vec<_> =
-            self.events.iter().filter(|(_, event)| is_inside(event)).map(|(key, _)| *key).collect();
-        let events: Vec<_> = keys.into_iter().filter_map(|key| self.events.remove(&key)).collect();
+        let events: Vec<_> =
+            self.events.extract_if(.., |_, event| is_inside(event)).map(|(_, event)| event).collect();
         let Some(process) = &mut self.hosts[host].process else { return false };
         let mut new = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {

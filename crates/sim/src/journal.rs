@@ -1,13 +1,15 @@
-//! The journal of a host. Bytes that the replica has given up become zeros at once, so that any later use of them shows.
+//! The Raft journal on the disk of a host. Bytes that the replica has given up become zeros at once, so that any later use of them shows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker::replicated::Sessions;
-use consensus::{Bytes, Checkpoint, Fork, RECORD_HEADER_BYTES, Read, Recovery};
+use broker::replicated::{Known, Sessions};
+use consensus::{Blob, Bytes, Checkpoint, Effect, Fork, RECORD_HEADER_BYTES, Read, Recovery};
+use rand::RngExt;
+use rand::rngs::StdRng;
 
 #[derive(Clone, Default)]
-pub(super) struct Disk {
+pub struct Journal {
     bytes: Vec<u8>,
     /// The intact records: the address of each, and that of the next one.
     pub records: BTreeMap<u64, u64>,
@@ -23,14 +25,14 @@ pub(super) struct Disk {
     pub is_copy: bool,
     pub busy_until: u64,
     /// Journals that wait for their import.
-    pub set_aside: Vec<(Disk, Fork)>,
+    pub set_aside: Vec<(Journal, Fork)>,
 }
 
-impl Disk {
-    pub fn recover(&mut self, seed: u64) -> Recovery<Sessions> {
+impl Journal {
+    pub fn recover(&mut self, shards: usize, seed: u64) -> Recovery<Sessions> {
         // Opening the journal syncs it.
         self.synced = self.records.last_key_value().map_or(self.collected, |(_, end)| *end);
-        let mut recovery = Recovery::new(Sessions::new(1, seed), self.synced);
+        let mut recovery = Recovery::new(Sessions::new(shards, seed), self.synced);
         if !self.checkpoint.is_empty() {
             let first =
                 recovery.checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
@@ -53,6 +55,43 @@ impl Disk {
         self.bytes.resize((address + RECORD_HEADER_BYTES) as usize, 0);
         record.iter().for_each(|piece| self.bytes.extend_from_slice(piece));
         self.records.insert(address, self.bytes.len() as u64);
+    }
+
+    /// The records before this address have reached the disk.
+    pub fn sync(&mut self, address: u64) {
+        let has_grown = address > std::mem::replace(&mut self.synced, address);
+        self.is_torn &= !has_grown;
+        self.is_copy &= !has_grown;
+    }
+
+    /// Any of the unsynced records may have reached the disk, or a part of one.
+    pub fn lose_power(&mut self, rng: &mut StdRng) {
+        for address in self.records.range(self.synced..).map(|(address, _)| *address).collect::<Vec<_>>() {
+            let fate = rng.random_range(0..6);
+            self.is_torn |= fate == 0;
+            if fate < 4 {
+                self.lose_record(address);
+            }
+        }
+    }
+
+    /// The proposals that import the oldest journal that was set aside.
+    pub fn import(&self, known: Known) -> Vec<Vec<u8>> {
+        let Some((mut old, fork)) = self.set_aside.first().cloned() else { return Vec::new() };
+        let mut recovery = old.recover(1, 0);
+        let drafts = recovery.final_state().import(fork, known);
+        for effect in recovery.take_effects() {
+            if let Effect::Append(address, record) = effect {
+                old.append(address, &record);
+            }
+        }
+        let proposals = drafts.map(|draft| {
+            let all = old.read(&Read::Bytes(draft.blobs.iter().map(Blob::range).collect()));
+            let intact =
+                draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
+            (draft.finish)(intact.collect())
+        });
+        proposals.collect()
     }
 
     pub fn read(&self, read: &Read) -> Vec<Bytes> {
@@ -104,10 +143,10 @@ impl Disk {
     }
 
     pub fn clear(&mut self) {
-        *self = Disk {
+        *self = Journal {
             busy_until: self.busy_until,
             set_aside: std::mem::take(&mut self.set_aside),
-            ..Disk::default()
+            ..Journal::default()
         };
     }
 }

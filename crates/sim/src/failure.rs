@@ -1,0 +1,73 @@
+//! A run that fails, and the report that repeats it.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::quorum::check::EXPECTED_FAILURES;
+use crate::violation::Violation;
+use crate::world::World;
+
+/// A run that violated a property.
+#[derive(Debug)]
+pub struct Failure {
+    /// Seed that repeats the run.
+    pub seed: u64,
+    pub violation: Violation,
+    /// The simulated time.
+    pub at: u64,
+    /// Last lines of the trace before the failure.
+    pub trace: Vec<String>,
+}
+
+impl Failure {
+    /// The violation, and the command that repeats the run.
+    pub fn summary(&self) -> String {
+        let Failure { seed, violation: Violation { check, what }, at, .. } = self;
+        let is_expected = EXPECTED_FAILURES.iter().any(|expected| expected.check == *check);
+        let switch = if is_expected { format!(" CHECK={check}") } else { String::new() };
+        format!("{check}: {what}, at {at}\nrepeat with: make sim SEED={seed}{switch}")
+    }
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.trace.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
+        f.write_str(&self.summary())
+    }
+}
+
+/// Plays a run in a new world. A run that fails is played a second time, in a world that keeps a trace.
+pub(crate) fn watch<T>(
+    new_world: impl Fn(bool) -> World,
+    play: impl Fn(&mut World) -> T,
+) -> Result<T, Box<Failure>> {
+    play_once(new_world(false), &play).map_err(|first| match play_once(new_world(true), &play) {
+        Err(failure) => failure,
+        Ok(_) => {
+            panic!("seed {} fails only sometimes: some code reads a clock or an unordered map", first.seed)
+        }
+    })
+}
+
+fn play_once<T>(mut world: World, play: impl Fn(&mut World) -> T) -> Result<T, Box<Failure>> {
+    let violation = match catch_unwind(AssertUnwindSafe(|| play(&mut world))) {
+        Ok(result) => match world.oracle.violation.take() {
+            Some(violation) => violation,
+            None => return Ok(result),
+        },
+        Err(panic) => {
+            panic.downcast::<Violation>().map_or_else(|other| of_panic(&*other), |violation| *violation)
+        }
+    };
+    Err(Box::new(Failure {
+        seed: world.seed,
+        violation,
+        at: world.now,
+        trace: world.trace.unwrap_or_default().into(),
+    }))
+}
+
+fn of_panic(panic: &(dyn std::any::Any + Send)) -> Violation {
+    let text =
+        panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+    Violation { check: "panic", what: text.unwrap_or("without a message").to_owned() }
+}

@@ -1,0 +1,17 @@
+//! The replicated state stays within `node.max_memory`. Beyond it the kernel ends the node, again at each start.
+
+use crate::violation::{Verdict, require};
+use crate::world::World;
+
+pub const NAME: &str = "memory";
+
+pub fn is_within_limit(world: &World) -> Verdict {
+    world.hosts.iter().enumerate().try_for_each(|(n, host)| {
+        let Some((peak, limit)) =
+            host.replicated().and_then(|own| Some((own.memory_peak, own.settings.memory_max?)))
+        else {
+            return Ok(());
+        };
+        require(peak <= limit, NAME, || format!("n{n} has used {peak} bytes of {limit}"))
+    })
+}

@@ -1,0 +1,33 @@
+//! The queue of an absent client keeps its limit. `acked.rs` checks that it has the right messages.
+
+use config::Overflow;
+
+use crate::quorum::history::{Audience, History};
+use crate::quorum::plan::QueueLimit;
+use crate::quorum::troubles::Troubles;
+use crate::violation::{Verdict, require};
+
+/// Messages that may be in flight when a queue begins to refuse.
+const IN_FLIGHT_MAX: usize = 12;
+
+/// The time at which the client has first tried to return.
+#[derive(Default)]
+pub struct FirstReturn(Option<u64>);
+
+impl FirstReturn {
+    pub fn note(&mut self, now: u64) {
+        self.0.get_or_insert(now);
+    }
+
+    /// An import does not shorten a queue, and the release with the first rules refuses nothing.
+    pub fn holds(&self, history: &History, limit: QueueLimit, troubles: &Troubles) -> Verdict {
+        let is_queued = |acknowledged_at: Option<u64>| acknowledged_at < self.0;
+        let queued = history.acknowledged().filter(|(_, message)| is_queued(message.acknowledged_at));
+        let count = queued.filter(|(_, message)| message.receivers.contains(&Audience::Limited)).count();
+        let max = limit.len + if limit.overflow == Overflow::Refuse { IN_FLIGHT_MAX } else { 0 };
+        let is_excused = history.forks.any_since(0) || troubles.old_node.since(0);
+        require(count <= max || is_excused, "queue-limit", || {
+            format!("a queue has kept {count} messages with {limit:?}")
+        })
+    }
+}

@@ -1,0 +1,164 @@
+//! The kind of a run, which its seed decides: hosts, settings and faults.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::replicated::Sessions;
+use broker::{SessionDurability, Zone};
+use config::Overflow;
+use rand::RngExt;
+use rand::rngs::StdRng;
+
+use crate::process::Host;
+use crate::replicated::Replication;
+use crate::seeds::{QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_STORIES, WITH_SINK};
+
+/// `mqtt.session_quorum_wait` and `mqtt.session_alone_after` as shipped.
+const SHIPPED_WAIT_MS: u64 = 5_000;
+const SHIPPED_ALONE_MS: u64 = 10_000;
+/// Milliseconds that all wall clocks are ahead at first, so that they can jump back.
+pub(super) const SKEW: u64 = 300_000;
+/// Absent sessions in a run with a crowd. Each stands for thousands, so an item takes milliseconds there.
+const CROWD: usize = 40;
+const CROWD_ITEM_MICROS: u64 = 2_500;
+const CROWD_MEMORY_BYTES: u64 = 50_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill,
+    PowerCut,
+    PowerCutEverywhere,
+    Stop,
+    Pause,
+    StuckDisk,
+    SlowDisk,
+    SlowDisksEverywhere,
+    ClockJump,
+    Isolate,
+    CutLinks,
+    BreakLinks,
+    SlowNetwork,
+    LoseFrames,
+    DamageRecord,
+    LoseJournal,
+    /// The host loses its whole disk, and joins as a new member.
+    Replace,
+}
+
+const FAULTS: [Fault; 17] = {
+    use Fault::*;
+    [
+        Kill,
+        PowerCut,
+        PowerCutEverywhere,
+        Stop,
+        Pause,
+        StuckDisk,
+        SlowDisk,
+        SlowDisksEverywhere,
+        ClockJump,
+        Isolate,
+        CutLinks,
+        BreakLinks,
+        SlowNetwork,
+        LoseFrames,
+        DamageRecord,
+        LoseJournal,
+        Replace,
+    ]
+};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueueLimit {
+    pub len: usize,
+    pub overflow: Overflow,
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub hosts: usize,
+    pub replication: Replication,
+    /// Otherwise the times are shorter, so that more refusals and merges fit into a run.
+    pub has_shipped_times: bool,
+    pub quorum_wait: u64,
+    /// The limit of the one queue that has one.
+    pub queue_limit: QueueLimit,
+    pub crowd: usize,
+    /// See the ranges of the seeds.
+    pub has_bursts: bool,
+    pub has_stories: bool,
+    pub is_pair: bool,
+    /// The run begins with sessions in memory.
+    pub switches: bool,
+    pub faults: Vec<Fault>,
+    /// The run has few kinds of faults, and they are rare but long. The checks can be stricter then.
+    pub is_focused: bool,
+}
+
+impl Plan {
+    pub fn draw(seed: u64, rng: &mut StdRng) -> Plan {
+        let (has_sink, seed) = (seed & WITH_SINK != 0, seed & !WITH_SINK);
+        let (is_pair, has_crowd) = ((QUORUM_PAIRS..QUORUM_CROWDS).contains(&seed), seed >= QUORUM_CROWDS);
+        let has_stories = (QUORUM_STORIES..QUORUM_PAIRS).contains(&seed);
+        let has_shipped_times = rng.random_ratio(1, if is_pair { 4 } else { 2 });
+        let (quorum_wait, alone_after) = match has_shipped_times {
+            true => (SHIPPED_WAIT_MS, SHIPPED_ALONE_MS),
+            false => (rng.random_range(1_000..3_000), rng.random_range(500..2_500)),
+        };
+        let replication = Replication {
+            durability: SessionDurability::Quorum,
+            rules: Sessions::RULES,
+            alone_after: is_pair.then_some(alone_after),
+            autoclean: rng.random_ratio(1, 4).then_some(Duration::from_secs(6)),
+            // A short outage of the sink fills the buffer in a third of the runs.
+            buffer_bytes_max: has_sink.then_some(if seed.is_multiple_of(3) { 4_000 } else { u64::MAX }),
+            memory_max: (has_crowd && rng.random()).then_some(CROWD_MEMORY_BYTES),
+            item_micros: if has_crowd { CROWD_ITEM_MICROS } else { 1 },
+        };
+        let any = FAULTS[rng.random_range(0..FAULTS.len())];
+        let (faults, is_focused) = match rng.random_range(0..12) {
+            0 => (vec![Fault::Kill, Fault::PowerCut], true),
+            1 => (vec![Fault::SlowDisk, Fault::SlowDisksEverywhere], true),
+            2 => (vec![Fault::Isolate], true),
+            3 => (vec![any], true),
+            4..7 if has_crowd => (Vec::new(), true),
+            4 if is_pair => (vec![Fault::Isolate], true),
+            5 if is_pair => (vec![Fault::Kill], true),
+            _ => (FAULTS.to_vec(), false),
+        };
+        let overflow = if rng.random() { Overflow::DropOldest } else { Overflow::Refuse };
+        Plan {
+            hosts: if is_pair { 2 } else { [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)] },
+            replication,
+            has_shipped_times,
+            quorum_wait,
+            queue_limit: QueueLimit { len: rng.random_range(5..30), overflow },
+            crowd: if has_crowd { CROWD } else { 0 },
+            has_bursts: seed >= QUORUM_BURSTS,
+            has_stories,
+            is_pair,
+            switches: has_stories && seed % 4 == 3,
+            faults,
+            is_focused,
+        }
+    }
+
+    pub fn host(&self, n: usize, rng: &mut StdRng) -> Host {
+        Host {
+            replication: Some(self.replication),
+            sync_ms: (1, [2, 2, 10, 40][rng.random_range(0..4)]),
+            ..Host::new(&format!("n{n}@h"), SKEW + rng.random_range(0..3))
+        }
+    }
+
+    pub fn zone(&self, session_durability: SessionDurability, limit: Option<QueueLimit>) -> Arc<Zone> {
+        Arc::new(Zone {
+            session_durability,
+            session_quorum_wait: Duration::from_millis(self.quorum_wait),
+            max_mqueue_len: limit.map(|limit| limit.len),
+            mqueue_overflow: limit.map_or(Overflow::DropOldest, |limit| limit.overflow),
+            max_inflight: Some(4),
+            ..Zone::default()
+        })
+    }
+}

@@ -1,0 +1,110 @@
+//! The troubles of a run and their times. They are the possible causes of a refusal, and the limits of some promises.
+
+use crate::network::Conditions;
+use crate::world::World;
+
+/// Milliseconds for which a trouble may still have effects: a request waits for 5 s, and the will of a lost node for 7 s.
+const AFTERMATH_MS: u64 = 10_000;
+/// A sync of this time or more makes a disk slow. The manual allows up to 2 s.
+pub(super) const SLOW_SYNC_MS: u64 = 100;
+const STUCK_MS: u64 = 2_000;
+/// Only the queues of a crowd keep a replica busy for this time.
+const STALL_MS: u64 = 100;
+
+/// The last time at which a trouble was seen.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Seen(Option<u64>);
+
+impl Seen {
+    pub fn note(&mut self, now: u64) {
+        self.0 = self.0.max(Some(now));
+    }
+
+    pub fn since(self, time: u64) -> bool {
+        self.0.is_some_and(|at| at >= time)
+    }
+
+    pub fn is_recent(self, now: u64) -> bool {
+        self.since(now.saturating_sub(AFTERMATH_MS))
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Troubles {
+    /// A host is down, paused, stopping or changing its cluster, or its disk hangs. That lasts until the group is whole again.
+    pub hosts: Vec<Seen>,
+    is_impaired: Vec<bool>,
+    /// The network is cut, slow or lossy. That too lasts until the group is whole again.
+    pub network: Seen,
+    is_network_impaired: bool,
+    pub slow_disk: Seen,
+    /// Other programs fill a disk or a memory.
+    pub shortage: Seen,
+    /// The queues of absent sessions fill the memory of a node.
+    pub backlog: Seen,
+    /// A node applies a broadcast.
+    pub broadcast: Seen,
+    pub full_buffer: Seen,
+    pub clock_jump: Seen,
+    /// A node runs the release with the first rules, or keeps its sessions in memory.
+    pub old_node: Seen,
+}
+
+impl Troubles {
+    pub fn new(hosts: usize) -> Troubles {
+        Troubles {
+            hosts: vec![Seen::default(); hosts],
+            is_impaired: vec![false; hosts],
+            ..Troubles::default()
+        }
+    }
+
+    pub fn impair(&mut self, host: usize, now: u64) {
+        self.is_impaired[host] = true;
+        self.hosts[host].note(now);
+    }
+
+    pub fn impair_network(&mut self, now: u64) {
+        self.is_network_impaired = true;
+        self.network.note(now);
+    }
+
+    pub fn update(&mut self, world: &World, is_whole: bool) {
+        let now = world.now;
+        let is_bad = !world.network.cuts.is_empty()
+            || world.network.conditions != Conditions::GOOD
+            || world.hosts.iter().any(|host| host.frame_loss > 0.0);
+        self.is_network_impaired = is_bad || (self.is_network_impaired && !is_whole);
+        if self.is_network_impaired {
+            self.network.note(now);
+        }
+        for (n, host) in world.hosts.iter().enumerate() {
+            let is_bad = !world.admits_clients(n)
+                || host.paused_until > now
+                || host.disk.journal.busy_until > now + STUCK_MS;
+            self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
+            let own = host.replicated();
+            let is_short = own.is_some_and(|own| own.is_memory_short());
+            let is_old = host
+                .replication
+                .iter()
+                .chain(own.map(|own| &own.settings))
+                .any(|settings| !settings.is_current());
+            let seen = [
+                (self.is_impaired[n], &mut self.hosts[n]),
+                (host.sync_ms.1 >= SLOW_SYNC_MS, &mut self.slow_disk),
+                (own.is_some_and(|own| own.busy_until >= now + STALL_MS), &mut self.broadcast),
+                (is_short, &mut self.backlog),
+                (is_old, &mut self.old_node),
+            ];
+            seen.into_iter().filter(|(is, _)| *is).for_each(|(_, seen)| seen.note(now));
+        }
+    }
+
+    /// True if a node may have lacked a quorum, or the space for a request, since that time.
+    pub fn any_since(&self, time: u64) -> bool {
+        let others =
+            [self.network, self.slow_disk, self.shortage, self.backlog, self.broadcast, self.old_node];
+        self.hosts.iter().chain(&others).any(|seen| seen.since(time))
+    }
+}

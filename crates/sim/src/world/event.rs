@@ -1,0 +1,55 @@
+//! The events of the world, and their order.
+
+use cluster::{DialId, NodeName};
+
+use crate::control::{DiskRecord, ShardMessage};
+use crate::network::{End, Segment};
+use crate::replicated::ReplicaInput;
+use crate::shard_io::ControlMessage;
+use crate::sink_task::SinkInput;
+
+pub enum Event {
+    /// A segment arrives at end `to` of a stream.
+    Arrive { stream: u64, to: usize, segment: Segment },
+    /// One end notices that its stream has broken.
+    Broken { end: End },
+    /// A node's dial to another node ends.
+    Dialled { host: usize, run: u64, dial: DialId, name: NodeName, timed_out: bool },
+    /// The dial of a data lane ends.
+    LaneDialled { host: usize, run: u64, shard: usize, slot: u16, timed_out: bool },
+    /// A timer of a node may be due.
+    Wake { host: usize, run: u64 },
+    /// Messages of a shard reach control.
+    ToControl { host: usize, run: u64, shard: usize, messages: Vec<ControlMessage> },
+    /// A message of control or of a sibling reaches a shard.
+    ToShard { host: usize, run: u64, shard: usize, message: ShardMessage },
+    /// A message of another thread reaches the replica.
+    ToReplica { host: usize, run: u64, input: ReplicaInput },
+    /// An answer of the replica or of the sink reaches the consumer of the buffer.
+    ToSinkTask { host: usize, run: u64, input: SinkInput },
+    /// A node with a replica goes on with its stop.
+    StopStep { host: usize, run: u64 },
+    /// Records are on disk. The tickets are those of the shards that wait for them.
+    Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, broker::Ticket)> },
+    /// Bytes of a client reach its node; `end` closes the connection.
+    ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
+    /// Bytes of a node reach a client; `end` closes the connection.
+    ToClient { attempt: u64, bytes: Vec<u8>, end: bool },
+    /// A client does something.
+    Act { client: usize },
+    /// A fault begins or ends.
+    Fault,
+}
+
+/// Orders events of the same millisecond.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    /// The event has waited for a paused process or a busy shard since then.
+    Deferred {
+        since: u64,
+    },
+    Normal,
+}
+
+/// Time, priority and number of an event.
+pub(super) type EventKey = (u64, Priority, u64);
