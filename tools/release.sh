@@ -4,7 +4,7 @@
 # Usage: tools/release.sh [quick|trial]
 # Without `quick` the program has all optimisations, and the installation is _rel/emqx. With `quick` it compiles in a fraction of
 # the time and runs slower: _rel/quick/emqx is for the tests. `trial`, for `make cluster`, puts a program without optimisations and
-# without the drivers for Kafka, MongoDB and RabbitMQ there.
+# without the drivers for Kafka, MongoDB and RabbitMQ there. It uses the OpenSSL of the system, if there is one.
 #
 # Data and logs of a node, and files of etc/ that a user has changed, are never overwritten. A file of etc/ is
 # updated only if it equals the copy in .etc, which is the file as the last release wrote it.
@@ -19,7 +19,8 @@ quick) to=_rel/quick profile=dev folder=debug ;;
 trial)
 	[[ -z ${PROGRAM_IS_BUILT:-} ]] || exec tools/release.sh quick
 	to=_rel/quick profile=trial folder=trial features=--no-default-features
-	# The build of OpenSSL ignores the profile.
+	# OpenSSL takes longer to compile than any crate, and its build ignores the profile.
+	if pkg-config --atleast-version=3 openssl 2>/dev/null; then export OPENSSL_NO_VENDOR=1; fi
 	export CFLAGS="-O0 ${CFLAGS:-}"
 	;;
 *) die "usage: tools/release.sh [quick|trial]" ;;

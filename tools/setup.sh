@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
+# Usage: tools/setup.sh build|trial|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -256,6 +256,8 @@ build
 case ${1:-} in
 build | fuzz) ;;
 unsafe) command -v valgrind >/dev/null || apt valgrind ;;
+# With the OpenSSL of the system, the first build is minutes shorter. It also works without.
+trial) pkg-config --exists openssl 2>/dev/null || (apt libssl-dev pkg-config) 2>/dev/null || true ;;
 check) deny; pages; apt pyflakes3 ;;
 rust | sinks)
 	command -v openssl >/dev/null || apt openssl
@@ -288,5 +290,5 @@ install) lab; install ;;
 containers) containers ;;
 scripts) clients; browser; lab; install; postgres ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
+*) die "usage: tools/setup.sh build|trial|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
 esac
