@@ -138,7 +138,8 @@ impl Run<'_> {
         }
         self.phase = Phase::Chaos;
         if self.sink.is_some() {
-            if !self.plan.has_stories {
+            // Broadcasts stall the nodes, so no time is promised with them.
+            if !self.plan.has_stories && self.plan.crowd == 0 {
                 self.check_fail_over();
             }
             self.disturb_sink();

@@ -89,9 +89,15 @@ macro_rules! assert_seen {
 fn sessions_on_a_quorum_of_disks_lose_nothing() {
     let all = [quorum_runs(QUORUM, 30, CHAOS), quorum_runs(QUORUM_BURSTS, 30, CHAOS)].concat();
     assert!(all.iter().any(|c| c.acknowledged > 100 && c.wills > 0 && c.elections > 1 && c.snapshots > 2));
-    assert_seen!(all, recoveries, repairs, clean_wills, delayed_wills, delayed_messages);
+    assert_seen!(all, recoveries, clean_wills, delayed_wills, delayed_messages);
     assert_seen!(all, expired_sessions, overflows, refusals);
     assert_eq!(quorum_runs(QUORUM, 1, CHAOS), all[..1], "a seed repeats its run");
+}
+
+/// About one run in a hundred reads a damaged message.
+#[test]
+fn a_damaged_message_is_repaired_from_another_node() {
+    assert!((QUORUM + 66..QUORUM + 600).any(|seed| quorum_runs(seed, 1, CHAOS)[0].repairs > 0));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::process::{Disk, Host};
 use crate::world::AfterStop;
 
 /// The times of a sync on a slow disk.
-const SLOW_SYNCS_MS: [u64; 4] = [SLOW_SYNC_MS, 400, 800, 1_500];
+const SLOW_SYNCS_MS: [u64; 4] = [SLOW_SYNC_MS, 600, 1_500, 1_500];
 
 impl Run<'_> {
     pub(super) fn fault(&mut self) {
@@ -26,6 +26,11 @@ impl Run<'_> {
         let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace);
         // A node may give up its vote when it stops. It has forgotten that at its start, and lacks what another one did alone.
         if is_loss && (count == 1 || self.has_rot || self.plan.is_pair || !self.is_whole()) {
+            return;
+        }
+        // A run damages only one disk. Mostly it waits for a checkpoint, behind which only the messages of queues are left.
+        let has_checkpoint = self.world.hosts[n].disk.journal.collected > 0;
+        if fault == Fault::DamageRecord && !has_checkpoint && self.world.rng.random_ratio(3, 4) {
             return;
         }
         self.world.log(|| format!("-- n{n} {fault:?} until {until}"));
@@ -57,7 +62,8 @@ impl Run<'_> {
 
     fn slow_down_disks(&mut self, hosts: std::ops::Range<usize>) {
         let sync_ms = SLOW_SYNCS_MS[self.world.rng.random_range(0..SLOW_SYNCS_MS.len())];
-        let until = self.world.now + self.world.rng.random_range(1_000..10_000);
+        let duration = if self.plan.is_focused { 10_000..25_000 } else { 1_000..10_000 };
+        let until = self.world.now + self.world.rng.random_range(duration);
         for n in hosts {
             let usual = self.world.hosts[n].sync_ms;
             if usual.1 < SLOW_SYNC_MS {

@@ -124,6 +124,7 @@ impl Plan {
             4..7 if has_crowd => (Vec::new(), true),
             4 if is_pair => (vec![Fault::Isolate], true),
             5 if is_pair => (vec![Fault::Kill], true),
+            7 if !is_pair => (vec![Fault::DamageRecord, Fault::Kill], false),
             _ => (FAULTS.to_vec(), false),
         };
         let overflow = if rng.random() { Overflow::DropOldest } else { Overflow::Refuse };

@@ -126,9 +126,8 @@ impl World {
             let (mut outputs, mut readable) = (Vec::new(), Vec::new());
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };
-                let bytes = socket.out.take_bytes();
-                if !bytes.is_empty() || socket.ended.is_some() {
-                    outputs.push((socket.attempt, bytes, socket.ended));
+                if !socket.out.is_empty() || socket.ended.is_some() {
+                    outputs.push((socket.attempt, socket.out.take_bytes(), socket.ended));
                 }
                 if socket.ended.is_some() {
                     *slot = None;
