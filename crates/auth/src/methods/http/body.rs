@@ -34,16 +34,19 @@ impl Body {
         let text = text.trim_start_matches(|it: char| it == '\u{feff}' || it.is_whitespace()).trim_end();
         let fields = if text.starts_with('{') {
             serde_json::from_str(text).unwrap_or_else(|_| fields_of_broken_json(text))
-        } else if text.eq_ignore_ascii_case("deny") {
-            Map::from_iter([(RESULT.to_owned(), text.into())])
+        } else if text.trim_matches('"').eq_ignore_ascii_case("deny") {
+            Map::from_iter([(RESULT.to_owned(), "deny".into())])
         } else {
-            fields_of_form(text).unwrap_or_default()
+            fields_of_form(text)
+                .filter(|fields| !fields.is_empty())
+                .unwrap_or_else(|| fields_behind_output(text))
         };
         Body { fields }
     }
 
     pub fn decision(&self) -> Decision {
-        match self.fields.get(RESULT).and_then(Value::as_str).map(str::trim) {
+        let result = self.fields.iter().find(|(name, _)| name.eq_ignore_ascii_case(RESULT));
+        match result.map(|(_, value)| value).and_then(Value::as_str).map(str::trim) {
             Some(word) if word.eq_ignore_ascii_case("deny") => Decision::Deny,
             Some(word) if word.eq_ignore_ascii_case("ignore") => Decision::Ignore,
             _ => Decision::Allow,
@@ -76,6 +79,14 @@ fn fields_of_broken_json(text: &str) -> Map<String, Value> {
         Some((name.to_owned(), value.split(|it: char| !it.is_alphanumeric()).next()?.into()))
     };
     [RESULT, IS_SUPERUSER].into_iter().filter_map(field).collect()
+}
+
+/// Finds the verdict in an object that follows other output. Such an object sets no mountpoint, and a list has no verdict.
+fn fields_behind_output(text: &str) -> Map<String, Value> {
+    let object = text.find('{').filter(|_| !text.starts_with("[{")).map(|start| &text[start..]);
+    let mut fields = object.map(fields_of_broken_json).unwrap_or_default();
+    fields.remove("mountpoint");
+    fields
 }
 
 /// Returns `None` if the text is no form, such as a page with a link. Only JSON sets a mountpoint, as in 4.4.
@@ -126,6 +137,9 @@ mod tests {
                 r#"{"data":{"result":"allow"},"result":"?"}"#,
                 r#"{"data":{"result":"allow"},"result":"?"}<b>Warning</b>"#,
                 r#"{"result":"?","reason":"cut o"#,
+                r#"<b>Deprecated</b>: in login.php on line 3 {"result":"?"}"#,
+                r#"Warning: no such index {"result":"?"}"#,
+                r#"{"Result":"?"}"#,
                 "{'result': '?'}",
                 "result=?",
                 "is_superuser=true&reason=no such user&result=?\r\n",
@@ -144,6 +158,7 @@ mod tests {
             b"{\"why\":\"\xb4\xed\",\"result\":\"deny\"}",
             br#"{"result":"\u0064eny"}"#,
             b"deny\n",
+            b"\"deny\"",
         ] {
             assert_eq!(Body::read(bytes).decision(), Decision::Deny, "{bytes:?}");
         }
