@@ -275,7 +275,8 @@ members emqx-0 emqx-1 emqx-2
 keep two emqx-0 emqx-1 emqx-2
 [[ $(device emqx-1 -C 1500 -W 30) == "$(seq 1500)" ]] || fail "the device lacks messages"
 # A pod that starts before any address is in the slices looks for Endpoints too, and does without them.
-! grep -v -e '" 20[01] -$' -e '/endpoints/emqx-headless HTTP/1.1" 403 -$' "$K8S_DIR/log" || fail "discovery asks for more than the Role allows"
+# A pod that is killed during a handshake has asked for nothing.
+! grep -v -e ' TLS: .*\(EOF\|Connection reset\|Broken pipe\)' -e '" 20[01] -$' -e '/endpoints/emqx-headless HTTP/1.1" 403 -$' "$K8S_DIR/log" || fail "discovery asks for more than the Role allows"
 
 echo "-- discovery by DNS, without volumes; a pod returns empty"
 crash emqx-0 emqx-1 emqx-2
