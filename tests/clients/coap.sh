@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: libcoap (with loss, blocks and DTLS) and aiocoap against MQTT clients on another node; the examples of the guide.
-# Takes: 50 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 gateway_ports emqx_coap

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: mqtt.js and a browser compress their WebSocket messages, with each parameter of permessage-deflate.
-# Takes: 20 s
+# Takes: 25 s
 set -euo pipefail
 # The listener with TLS has the example of the manual, and the other one has the defaults.
 SETTINGS="listener.ws.external.compress=true $(grep -E '^listener\.wss\.external\.(compress|deflate_opts)' "$(dirname "$0")/../../docs/guide/listeners.md" | tr -d ' ')"

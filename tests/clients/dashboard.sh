@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the dashboard in a browser: every page at three widths, accessibility, and what an operator does with it.
-# Takes: 180 s
+# Takes: 320 s
 set -euo pipefail
 SETTINGS="listener.ws.external.mqtt_path=/devices zone.external.max_mqueue_len=20 zone.external.max_mqueue_bytes=4MB module.slow_subs.threshold=100ms"
 . "$(dirname "$0")/dashboard/lib.sh"

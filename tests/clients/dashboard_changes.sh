@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the dashboard in a browser: the tools of lists, drain and rebalance, changes of settings and listeners, causes in Chinese.
-# Takes: 120 s
+# Takes: 125 s
 set -euo pipefail
 # A drain has no need to move replicated sessions.
 SETTINGS="mqtt.session_durability=memory"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the dashboard in a browser: counters, back ends, the page of a node, and the history with dead nodes.
-# Takes: 120 s
+# Takes: 115 s
 set -euo pipefail
 SETTINGS="zone.external.max_mqueue_len=5"
 . "$(dirname "$0")/dashboard/lib.sh"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: DTLS for CoAP and LwM2M with libcoap and openssl s_client, also with loss and new ports; the examples of its page.
-# Takes: 50 s
+# Takes: 35 s
 # With the argument `memory` it measures idle associations instead.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: coap-node, and an LwM2M 1.1 device on aiocoap, against an application on another node; the example of the guide.
-# Takes: 50 s
+# Takes: 10 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 gateway_ports emqx_lwm2m

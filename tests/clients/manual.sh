@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the examples of the guide on MQTT features, authentication, ACL and bans work, and so does the first message of README.md.
-# Takes: 25 s
+# Takes: 15 s
 set -euo pipefail
 [[ -z ${BROKERS:-} ]] || { echo "needs nodes of its own"; exit 77; }
 . "$(dirname "$0")/lib.sh"

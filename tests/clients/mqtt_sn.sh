@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: mqtt-sn-12 against an MQTT client on another node; the examples of the guide.
-# Takes: 30 s
+# Takes: 10 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 gateway_ports emqx_sn

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the Eclipse Paho C client, 3.1, 3.1.1 and 5.0.
-# Takes: 10 s
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 mkdir -p "$TARGET_DIR/clients"

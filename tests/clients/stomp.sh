@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: stomp.py (1.0, 1.1 and 1.2, by TCP and TLS) and stompjs against MQTT clients on another node; the examples of the guide.
-# Takes: 25 s
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 gateway_ports emqx_stomp

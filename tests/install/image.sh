@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the container image runs as in an engine, for any user, with a read-only root and volumes of EMQ X 4.4; compose.yaml is a cluster.
-# Takes: 60 s
+# Takes: 65 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 3

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: docs/guide/moving.md moves a host of EMQ X 4.4 with its users, rights and messages; then a killed node, for a cluster.
-# Takes: 25 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 grep -q overlay /proc/filesystems || skip "this kernel has no overlay file system for the old host"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the Debian and Red Hat packages on hosts with and without systemd: install, upgrade, remove, and replace EMQ X 4.4.
-# Takes: 200 s
+# Takes: 245 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a program alone, one from the archive and one from `emqx init` run without further steps, and form a cluster.
-# Takes: 45 s
+# Takes: 135 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 3

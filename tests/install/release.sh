@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the release can be moved and copied; `make cluster` can be repeated; `make cluster-stop` leaves nothing running.
-# Takes: 15 s
+# Takes: 30 s
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tools/lib.sh

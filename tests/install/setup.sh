@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: tools/setup.sh waits while another program has locked apt, and names the real cause of a failure.
-# Takes: 5 s
+# Takes: 10 s
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [[ $(id -u) == 0 ]] || { echo "needs root"; exit 77; }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a member that is cut off, slow or without power stops no traffic between the others; messages wait only for its sessions.
-# Takes: 40 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

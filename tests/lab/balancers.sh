@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the examples for HAProxy and nginx in docs/guide/load-balancers.md send clients only to nodes that are ready.
-# Takes: 35 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 for c in haproxy nginx curl; do command -v $c >/dev/null || skip "needs the program $c"; done

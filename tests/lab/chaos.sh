@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster keeps its persistent sessions and all acknowledged messages under faults of processes, disks, clocks and network.
-# Takes: 100 s
+# Takes: 130 s
 #
 # Each round injects one fault, repairs it, and waits until the cluster is healthy and the clients have all messages.
 # tests/README.md lists the variables.

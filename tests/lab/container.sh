@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a node that is process 1 of a container reaps orphaned processes, and stops on SIGTERM.
-# Takes: 20 s
+# Takes: 5 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1

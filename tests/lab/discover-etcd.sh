@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: discovery by a real etcd: v3 and v2, leases, a crashed and a stopped node, fail-over between servers, TLS and logins.
-# Takes: 45 s
+# Takes: 55 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 command -v etcd >/dev/null || skip "needs the program etcd"

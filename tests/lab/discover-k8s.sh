@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: discovery by a Kubernetes API server: EndpointSlices and Endpoints, watched; tokens that rotate; rights, faults, the three kinds of names.
-# Takes: 35 s
+# Takes: 60 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 export K8S_DIR=$TARGET_DIR/lab/k8s$$ IN=svc

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a node starts again on a disk without a free block, which also has its log; a first start there says what to delete.
-# Takes: 20 s
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a full disk delays only retained messages, which are stored without a restart once there is room again.
-# Takes: 20 s
+# Takes: 10 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: on a nearly full disk a node refuses messages for replicated sessions, still delivers theirs, and recovers by itself.
-# Takes: 30 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: `cluster doctor` explains within ten seconds why two nodes cannot form a cluster.
-# Takes: 20 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 5

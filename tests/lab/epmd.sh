@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: epmd mode (WITH_EPMD): a real epmd and the node's substitute; two nodes on a host; a firewall; the end of epmd.
-# Takes: 20 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 command -v epmd >/dev/null || skip "needs the program epmd"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: five nodes named by address: joins in every direction, messages between all nodes, restarts of any subset.
-# Takes: 20 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 5

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a firewall forgets idle connections between nodes and drops their packets: messages take a new connection before TCP times out.
-# Takes: 20 s
+# Takes: 10 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 2

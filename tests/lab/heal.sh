@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster heals: splits in two, three and five, one-way and partial cuts, flapping, a cut longer than autoclean.
-# Takes: 70 s
+# Takes: 90 s
 #
 # ROUNDS=20 repeats each shape 20 times. Each result is printed as `heal SHAPE MILLISECONDS`, and must be within 3 s with TIMED=1.
 set -euo pipefail

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster over IPv6 (cluster.proto_dist = inet6_tcp), by address and by name.
-# Takes: 20 s
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

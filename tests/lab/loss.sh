@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: no false alarm at 10 and 30 % packet loss or when a node pauses for less than a second; a silent node is detected in time.
-# Takes: 75 s
+# Takes: 90 s
 #
 # SECS=600 is the length of each loss. Results are printed as lines `alarm …` and `found …`.
 set -euo pipefail

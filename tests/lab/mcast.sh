@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: nodes find one another by multicast, only those with the same cluster.name and cookie.
-# Takes: 30 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 5

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: Prometheus reads the metrics of a node, and has each one that the alert rules and the Grafana board use.
-# Takes: 20 s
+# Takes: 10 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: messages go both ways if only one node can resolve the other's name; an alarm is raised if neither can.
-# Takes: 20 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 2

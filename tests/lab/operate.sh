@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: every block of docs/guide/{cluster,discovery}.md: each strategy forms a cluster, the commands work; the Chinese pages have the same blocks.
-# Takes: 45 s
+# Takes: 40 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 # blocks LANGUAGE SUFFIX : prints the numbered code blocks of both pages.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the page "create a cluster", statement by statement, with its exact texts, on hosts with only their ports open.
-# Takes: 20 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 5

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: in a network partition each side serves and shows the others as stopped; afterwards the sides merge with the data of both.
-# Takes: 20 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

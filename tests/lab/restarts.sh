@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: three nodes that were all stopped or killed start in every order, with their members and retained messages.
-# Takes: 30 s
+# Takes: 65 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: rolling restarts, a rolling change of the cookie and a new address lose no QoS 1 message and pause traffic for 2 s at most.
-# Takes: 45 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 4

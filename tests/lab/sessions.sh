@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a client that moves to the other side of a partition keeps one session; messages for unreachable sessions are queued.
-# Takes: 30 s
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

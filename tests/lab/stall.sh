@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a node that stalls for a second while much passes through the replicated log disconnects nobody and publishes no will.
-# Takes: 20 s
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: nodes with a static list of seeds form one cluster, in any start order, with unreachable seeds in the list.
-# Takes: 20 s
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

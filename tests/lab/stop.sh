@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a node stops within ten seconds even if no name server answers, or if another member has just become unreachable.
-# Takes: 20 s
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 2

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: TLS between nodes (cluster.proto_dist = inet_tls, node.ssl_dist_optfile); nodes with other certificates are refused.
-# Takes: 20 s
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/lab/certificates.sh

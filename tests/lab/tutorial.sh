@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the commands of docs/tutorial.md build a secured cluster of three nodes, and print what the page says.
-# Takes: 30 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 page=$PWD/docs/tutorial.md NET=$PWD/$NET

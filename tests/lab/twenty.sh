@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: twenty nodes that start at once with automatic discovery form a cluster within 30 s, three nodes within 5 s.
-# Takes: 30 s
+# Takes: 40 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 # The waits are measured.

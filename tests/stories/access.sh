@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: users, rights, bans, accounts of operators and a back end are added and changed; each change counts on another node.
-# Takes: 35 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 2

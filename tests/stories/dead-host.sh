@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: with sessions in memory a host dies. Its clients go on at other nodes, which refuse no message.
-# Takes: 35 s
+# Takes: 20 s
 set -euo pipefail
 : "${DURABILITY:=memory}"
 . "$(dirname "$0")/lib.sh"

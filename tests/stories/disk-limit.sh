@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a consumer stays away until all disks are full. Publishers are refused, a node restarts, and the consumer gets in.
-# Takes: 45 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

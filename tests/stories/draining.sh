@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the commands of docs/guide/draining.md empty a node, bring it back, even out the clients, and remove the node.
-# Takes: 45 s
+# Takes: 55 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: with `cluster.autoheal = off` the small side of a split says that it has no quorum, until `cluster heal`.
-# Takes: 35 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3 cluster.autoheal=off

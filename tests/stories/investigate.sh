@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: an operator looks into clients and topics of a running cluster, limits and disconnects a client, and restarts listeners.
-# Takes: 35 s
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 2

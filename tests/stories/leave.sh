@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: four nodes are scaled down to one by `cluster leave`, first the leader and then two at once; discovery brings one back.
-# Takes: 35 s
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 4

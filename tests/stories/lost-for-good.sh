@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: two of three hosts are lost for good. The last one says so, goes on after `force-leave`, and takes new nodes.
-# Takes: 35 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 5

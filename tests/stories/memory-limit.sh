@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: consumers stay away until the addresses of their messages fill the memory. Publishers are refused, and a consumer gets in.
-# Takes: 45 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3 node.max_memory=100MB

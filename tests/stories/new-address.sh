@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: nodes move to other addresses with their data; one has its address in its name, the other a host name.
-# Takes: 35 s
+# Takes: 20 s
 set -euo pipefail
 NAMES=addresses
 . "$(dirname "$0")/lib.sh"

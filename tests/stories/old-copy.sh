@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a voter starts on a backup of data/, and on a volume snapshot, while one other voter is behind and one is down.
-# Takes: 35 s
+# Takes: 45 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

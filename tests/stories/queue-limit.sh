@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a consumer stays away until its queue drops messages. The nodes count each of them and raise an alarm.
-# Takes: 35 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3 zone.external.max_mqueue_len=1000

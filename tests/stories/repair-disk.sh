@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the disk of a node fills up and is cleared, loses data/replica, and is replaced.
-# Takes: 35 s
+# Takes: 25 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a machine is replaced by one with an empty disk. It refuses clients until the operator has joined it.
-# Takes: 35 s
+# Takes: 45 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

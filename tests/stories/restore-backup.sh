@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster is backed up under traffic and lost. It is restored from a copy of data/, and again from an export.
-# Takes: 35 s
+# Takes: 40 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 5 backup.interval=1h

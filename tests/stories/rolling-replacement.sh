@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: nodes with new addresses and empty disks replace all nodes, twice, with no pause between the steps.
-# Takes: 45 s
+# Takes: 65 s
 set -euo pipefail
 NAMES=addresses
 . "$(dirname "$0")/lib.sh"

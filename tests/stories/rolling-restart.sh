@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the nodes restart one after the other, and then all at once.
-# Takes: 45 s
+# Takes: 70 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

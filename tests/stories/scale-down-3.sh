@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: three nodes are scaled down to one by `emqx stop`, in turn and at once, and up again.
-# Takes: 35 s
+# Takes: 40 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

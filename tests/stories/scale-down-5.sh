@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: five nodes are scaled down to two by `emqx stop`, in turn and at once, and up again. The three voters go.
-# Takes: 45 s
+# Takes: 50 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 5

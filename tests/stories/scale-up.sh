@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a single node grows to four by `cluster join`; its sessions then survive its death.
-# Takes: 35 s
+# Takes: 45 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 4

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the cookie, the certificates between the nodes and those of a listener change node by node.
-# Takes: 45 s
+# Takes: 65 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/lab/certificates.sh

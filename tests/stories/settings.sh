@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the commands of the guide "Change settings" print what it shows, and the changes of both sides of a split meet.
-# Takes: 35 s
+# Takes: 50 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

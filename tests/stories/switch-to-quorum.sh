@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster goes from sessions in memory to `quorum`, with the queue of an absent client.
-# Takes: 35 s
+# Takes: 30 s
 set -euo pipefail
 : "${DURABILITY:=memory}"
 . "$(dirname "$0")/lib.sh"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the script of docs/guide/upgrade-without-loss.md, behind HAProxy with 300 clients, with `memory` and with `quorum`.
-# Takes: 70 s
+# Takes: 50 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 for c in haproxy socat; do command -v $c >/dev/null || skip "needs the program $c"; done
