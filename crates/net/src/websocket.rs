@@ -55,7 +55,7 @@ pub struct Forwarded {
     pub port: Option<u16>,
 }
 
-/// MQTT over WebSocket [MQTT-6.0.0-1..4].
+/// MQTT over WebSocket, as in §6 of MQTT 5.0.
 pub struct WebStream {
     wire: Wire,
     state: State,
