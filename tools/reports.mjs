@@ -75,7 +75,7 @@ const isCovered = (text) =>
 
 const faults = [];
 const files = readdirSync(crates, { recursive: true, encoding: "utf8" }).filter(
-  (file) => /\.rs$/.test(file) && !/tests/.test(file),
+  (file) => /\.rs$/.test(file) && !/tests|\/fuzz\.rs$/.test(file),
 );
 for (const path of SOURCES)
   if (!files.some((file) => file.startsWith(path))) faults.push(`tools/reports.mjs: no file begins with ${path}`);
