@@ -22,8 +22,16 @@ const STRONG_SIGNATURES: &str = "ecdsa_secp256r1_sha256:ed25519:rsa_pss_rsae_sha
 const WEAK_SIGNATURES: &str = "ecdsa_sha1:rsa_pkcs1_sha1";
 /// Groups for the key exchange. The library's own list has finite fields too, whose cost a stranger could impose on the node.
 const GROUPS: &str = "X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024:X25519:P-256:P-384:P-521";
+/// `make cluster` uses the OpenSSL of the system. Before 3.5 it has no ML-KEM, and another name for ECDSA with SHA-1.
+const OPENSSL_3_5: i64 = 0x3050_0000;
+const WEAK_SIGNATURES_BEFORE_3_5: &str = "ECDSA+SHA1:rsa_pkcs1_sha1";
+const GROUPS_BEFORE_3_5: &str = "X25519:P-256:P-384:P-521";
 /// `SSL_OP_NO_ENCRYPT_THEN_MAC`, which the crate does not name.
 const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
+
+fn is_before_3_5() -> bool {
+    openssl::version::number() < OPENSSL_3_5
+}
 
 /// The common input of all contexts of a listener.
 struct Parts<'a> {
@@ -82,7 +90,7 @@ impl Parts<'_> {
         context.set_security_level(0);
         context.set_mode(SslMode::RELEASE_BUFFERS | SslMode::NO_AUTO_CHAIN | SslMode::AUTO_RETRY);
         context.set_options(SslOptions::NO_RENEGOTIATION | SslOptions::DONT_INSERT_EMPTY_FRAGMENTS);
-        context.set_groups_list(GROUPS)?;
+        context.set_groups_list(if is_before_3_5() { GROUPS_BEFORE_3_5 } else { GROUPS })?;
         if let Some(own) = self.own.get(at) {
             show(context, own)?;
             // Add a certificate of the other key type for the same host, as old clients may know only RSA.
@@ -101,7 +109,8 @@ impl Parts<'_> {
             context.set_options(SslOptions::NO_TICKET);
         }
         context.set_num_tickets(tls.resumes_sessions().into())?;
-        context.set_sigalgs_list(&format!("{STRONG_SIGNATURES}:{WEAK_SIGNATURES}"))?;
+        let weak = if is_before_3_5() { WEAK_SIGNATURES_BEFORE_3_5 } else { WEAK_SIGNATURES };
+        context.set_sigalgs_list(&format!("{STRONG_SIGNATURES}:{weak}"))?;
         if tls.refuse_weak {
             ffi::set_client_signatures(context, STRONG_SIGNATURES)?;
         }
