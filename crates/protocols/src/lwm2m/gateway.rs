@@ -321,6 +321,8 @@ impl Gateway {
             turn.endpoint.phase = Phase::Admitted;
             turn.follow(&peer);
         });
+        // The earlier registration may have answered a copy meanwhile. This one has not.
+        self.shared.duplicates.forget(self.registration_key(&peer, &datagram));
         self.receive(&peer, &datagram, now, fx);
     }
 

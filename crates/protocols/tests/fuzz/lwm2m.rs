@@ -42,6 +42,7 @@ impl World {
         if self.fx.open.contains(&session) {
             self.fx.open.retain(|open| *open != session || !matches!(event, Event::Ended(_)));
             self.gateway.handle(session, event, self.now, &mut self.fx);
+            assert!(self.fx.answers.is_empty(), "only a datagram has an answer");
         }
     }
 
