@@ -254,13 +254,13 @@ fn a_request_has_one_answer_however_it_is_cut() {
             assert!(peak <= HEAP_BYTES + 64 * request.len(), "{peak} bytes of memory");
             (connection.outcome, connection.server.forwarded())
         };
-        let whole = answer(Cuts::NONE, 4096);
-        assert_eq!(
-            whole,
-            answer(reading.cuts, reading.buffer_bytes),
-            "{reading:?} {}",
-            request.escape_ascii()
-        );
+        let (mut whole, mut cut) = (answer(Cuts::NONE, 4096), answer(reading.cuts, reading.buffer_bytes));
+        // A compressed message is passed on while it is decompressed, so more or less of its start may precede its fault.
+        if rules.compression.is_some() && whole.0.end == Some(ErrorKind::InvalidData) {
+            whole.0.data.truncate(cut.0.data.len());
+            cut.0.data.truncate(whole.0.data.len());
+        }
+        assert_eq!(whole, cut, "{reading:?} {}", request.escape_ascii());
         let (Outcome { data, output, end }, _) = whole;
         let mut headers = [httparse::EMPTY_HEADER; 8];
         let mut response = httparse::Response::new(&mut headers);
