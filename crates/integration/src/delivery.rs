@@ -23,6 +23,7 @@ mod tests;
 mod thread;
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -59,6 +60,8 @@ struct Inner {
     set_alarm: SetAlarm,
     log: Option<Buffers>,
     thread: OnceLock<SinksThread>,
+    /// See [`Delivery::pause`].
+    is_paused: Arc<AtomicBool>,
     /// The queues whose drivers have not ended.
     queues: Arc<Mutex<Vec<Arc<Shared>>>>,
 }
@@ -79,7 +82,18 @@ impl Delivery {
     }
 
     fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, log: Option<Buffers>) -> Delivery {
-        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread: OnceLock::new(), queues: Arc::default() }))
+        let (thread, is_paused, queues) = Default::default();
+        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, queues }))
+    }
+
+    /// Lets open queues keep their records until [`Delivery::resume`]. A starting node may have outdated addresses and passwords.
+    pub(crate) fn pause(&self) {
+        self.0.is_paused.store(true, Ordering::Relaxed);
+    }
+
+    pub fn resume(&self) {
+        self.0.is_paused.store(false, Ordering::Relaxed);
+        self.0.queues.lock().clone().iter().for_each(|queue| queue.change(|_| ()));
     }
 
     /// Runs a task on the thread `sinks`.
@@ -108,7 +122,13 @@ impl Delivery {
         {
             return Ok(queue);
         }
-        let shared = Arc::new(Shared::new(name, own_directory, setup.clone(), self.0.log.clone()));
+        let shared = Arc::new(Shared::new(
+            name,
+            own_directory,
+            setup.clone(),
+            self.0.log.clone(),
+            self.0.is_paused.clone(),
+        ));
         let queue = Queue::attach(&shared, &setup).expect("a new queue is open");
         queues.push(shared.clone());
         let (queues, set_alarm) = (self.0.queues.clone(), self.0.set_alarm.clone());

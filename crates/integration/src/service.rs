@@ -24,11 +24,13 @@ pub struct Integration {
 
 impl Integration {
     /// Starts the plugins that are switched on. Must be called on the control thread, before clients can connect.
+    /// Their queues send after [`Delivery::resume`].
     ///
     /// # Errors
     /// The plugin that cannot start, and the cause.
     pub fn start(node: &Arc<Node>) -> Result<Arc<Integration>, String> {
         let delivery = Delivery::new(node);
+        delivery.pause();
         let web_hook = WebHook::start(node, &delivery);
         Ok(Arc::new(Integration {
             engine: Engine::start(node, &delivery),

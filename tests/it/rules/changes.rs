@@ -81,6 +81,26 @@ fn each_kind_of_buffer_keeps_its_records_on_all_nodes_while_the_resource_changes
 }
 
 #[test]
+fn a_node_that_was_down_during_a_change_sends_its_records_to_the_new_address() {
+    let mut nodes = cluster(3);
+    is_healthy(&nodes);
+    let [old, new] = [Receiver::start(), Receiver::start()];
+    old.answer_with(503);
+    data(&nodes[0], "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": old.url}}));
+    let params = json!({"$resource": "web", "body": "${payload}", "buffer_mode": "disk"});
+    let actions = json!([{"name": "data_to_webserver", "params": params}]);
+    data(&nodes[0], "POST rules", json!({"id": "r", "rawsql": "SELECT * FROM \"t\"", "actions": actions}));
+    nodes[2].client("device").publish("t", "waiting", 1);
+    until("the record waits", || has_retried(&nodes[0], "r"));
+    nodes[2].stop();
+    data(&nodes[0], "PUT resources/web", json!({"config": {"url": new.url}}));
+    old.answer_with(200);
+    nodes[2].start();
+    new.gets(&["waiting"]);
+    assert_eq!(old.accepted(), [""; 0]);
+}
+
+#[test]
 fn a_change_that_an_action_cannot_follow_is_refused_with_the_cause() {
     let node = started();
     let config = |version| json!({"address": format!("127.0.0.1:{}", node.port(6)), "proto_ver": version});

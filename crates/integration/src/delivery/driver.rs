@@ -168,7 +168,8 @@ impl Driver {
             return Next::End;
         }
         self.fetch(state, time);
-        if !is_moving {
+        let may_send = !is_moving && (is_closing || !self.shared.is_paused());
+        if may_send {
             state.machine.set_limits(self.setup.limits());
             state.machine.advance(time, &mut self.effects);
         }
@@ -177,7 +178,7 @@ impl Driver {
         }
         self.start_job(state);
         self.arm_inbox(state);
-        let machine_at = state.machine.wake_at(time).filter(|_| !is_moving);
+        let machine_at = state.machine.wake_at(time).filter(|_| may_send);
         let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
         Next::Wait(
             [machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min(),

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::replicated::{Buffer, LetterQuery, Records};
 use mqtt::Epoch;
@@ -166,6 +167,7 @@ pub(super) struct Shared {
     pub replicated: Replicated,
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
+    is_paused: Arc<AtomicBool>,
 }
 
 pub(super) struct State {
@@ -191,7 +193,13 @@ pub(super) enum Phase {
 }
 
 impl Shared {
-    pub fn new(name: &str, own_directory: PathBuf, setup: Arc<Setup>, log: Option<Buffers>) -> Shared {
+    pub fn new(
+        name: &str,
+        own_directory: PathBuf,
+        setup: Arc<Setup>,
+        log: Option<Buffers>,
+        is_paused: Arc<AtomicBool>,
+    ) -> Shared {
         let seed = u64::from_ne_bytes(platform::random::bytes());
         let machine = || Pipeline::new(setup.machine_options(), setup.limits(), seed);
         let state = State {
@@ -212,6 +220,7 @@ impl Shared {
             setup: Mutex::new(setup),
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
+            is_paused,
         }
     }
 
@@ -246,6 +255,10 @@ impl Shared {
 
     pub fn is_open(&self) -> bool {
         self.state.lock().phase == Phase::Open
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::Relaxed)
     }
 
     pub fn is_closed(&self) -> bool {

@@ -50,6 +50,9 @@ impl ConsumerTask {
     pub async fn run(mut self) {
         let _guard = AbortOnPanic;
         let (shared, mut timer) = (self.shared.clone(), pin!(sleep_until(self.started)));
+        while shared.is_paused() && !shared.is_closed() {
+            shared.replicated.wake.notified().await;
+        }
         self.configure();
         loop {
             if shared.is_closed() {
