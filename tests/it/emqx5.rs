@@ -54,6 +54,16 @@ fn a_data_directory_with_authentication_is_neither_started_nor_imported() {
 }
 
 #[test]
+fn a_first_start_that_has_failed_leaves_no_excuse() {
+    let node = Node::new();
+    fs::write(node.root.join("etc/acl.conf"), "{allow").expect("written");
+    node.emqx(&["foreground"]).has("acl.conf").fails();
+    assert!(node.root.join("data/store").exists());
+    write_data(&node, CHAIN);
+    node.emqx(&["foreground"]).has("settings of EMQX 5 would not be applied").fails();
+}
+
+#[test]
 fn a_directory_with_data_of_the_node_starts_with_an_alarm() {
     let mut node = Node::new();
     write_data(&node, "authentication = []\nlog.console.level = info\n");

@@ -6,6 +6,7 @@ pub(crate) mod emqx5;
 mod examine;
 mod first_start;
 mod import;
+mod own_data;
 mod prepare;
 mod reaper;
 mod settings;
@@ -73,6 +74,7 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
     let stored_sessions = std::mem::take(&mut prepared.stored_sessions);
     let first_wait = prepared.first_wait;
     let (mut node, first_round) = RunningNode::start(prepared, &settings)?;
+    own_data::confirm(&settings.node.data_dir).map_err(StartError)?;
     tokio::select! {
         () = &mut stop_signal => {}
         has_all_crls = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => {
@@ -210,6 +212,7 @@ impl RunningNode {
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.catch_up_with_settings().await;
         self.admin.catch_up_with_rules().await;
+        self.integration.delivery.resume();
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
         crl::fetch(&self.node.listeners, settings.revocation).await

@@ -1,4 +1,5 @@
-//! Finds the settings of EMQX 5 that keep clients out and have no effect here: authentication, the ACL and client certificates.
+//! Finds the settings of EMQX 5 that keep clients out and have no effect here: authentication, the ACL, client certificates and
+//! the limits of listeners.
 //!
 //! A node that ignored them would admit clients that EMQX 5 refused. All other settings of that version only cause warnings.
 
@@ -11,6 +12,7 @@ use crate::groups::declared;
 use crate::overrides::key_of;
 use crate::settings::Settings;
 use crate::text_file;
+use crate::value::{self, ListenAddress};
 
 const AUTHENTICATION: &str = "authentication";
 const ACL: &str = "an ACL";
@@ -74,6 +76,9 @@ impl Settings {
     /// Returns the subject of a key that restricts clients in vain, and the number of its words that name the setting.
     fn restriction(&self, layers: &Layers, words: &[&str], value: &str) -> Option<(&'static str, usize)> {
         let value = value.trim_matches('\'');
+        if let Some(subject) = self.closed_listener(layers, words, value) {
+            return Some((subject, words.len()));
+        }
         if ["", hocon::LIST, "null", "false", "marked_for_deletion"].contains(&value) || layers.is_off(words)
         {
             return None;
@@ -125,6 +130,24 @@ impl Settings {
             _ => return None,
         };
         (!is_harmless).then_some((subject, length))
+    }
+
+    /// Returns the subject of a key that closes a listener or confines its clients, if the same listener here lacks that limit.
+    fn closed_listener(&self, layers: &Layers, words: &[&str], value: &str) -> Option<&'static str> {
+        let ["listeners", kind, name, key] = *words else { return None };
+        let name = if name == "default" { "external" } else { name };
+        let ours = self.listeners.iter().find(|it| it.protocol.word() == kind && it.name == name)?;
+        let is_open = |address: &ListenAddress| matches!(address, ListenAddress::Socket(it) if it.ip().is_unspecified());
+        match key {
+            "enable" | "enabled" => {
+                (value == "false" && is_open(&ours.address)).then_some("a listener that is off")
+            }
+            _ if layers.is_off(words) => None,
+            "bind" => (is_open(&ours.address) && value::listen(value).is_ok_and(|theirs| !is_open(&theirs)))
+                .then_some("a listener for one address"),
+            "mountpoint" => (!value.is_empty() && ours.zone.mountpoint.is_none()).then_some("a mount point"),
+            _ => None,
+        }
     }
 
     /// True if an element of `authorization.sources` is the node's own ACL file, as the default one is.
@@ -215,6 +238,9 @@ mod tests {
             ("LISTENERS__SSL__DEFAULT__SSL_OPTIONS__VERIFY=verify_peer", "client certificates"),
             ("LISTENERS__WSS__OWN__SSL_OPTIONS={fail_if_no_peer_cert: true}", "client certificates"),
             ("MQTT__PEER_CERT_AS_USERNAME=cn", "client certificates"),
+            ("LISTENERS__TCP__DEFAULT__ENABLE=false", "a listener that is off"),
+            ("LISTENERS__WS__DEFAULT__BIND=\"127.0.0.1:8083\"", "a listener for one address"),
+            ("LISTENERS__TCP__DEFAULT__MOUNTPOINT=${username}/", "a mount point"),
         ] {
             let (lines, name) = (found(variable, &[]), variable.split('=').next().unwrap());
             let start = format!("environment EMQX_{name} sets {subject}");
@@ -239,6 +265,9 @@ mod tests {
             "LISTENERS__SSL__OWN__SSL_OPTIONS__VERIFY=verify_peer\nLISTENERS__SSL__OWN__ENABLED=false",
             "CONNECTORS__HTTP__A__SSL__VERIFY=verify_peer\nDASHBOARD__DEFAULT_PASSWORD=x",
             "GATEWAY__STOMP__AUTHENTICATION__BACKEND=http\nMQTT__PEER_CERT_AS_CLIENTID=disabled",
+            "LISTENERS__QUIC__DEFAULT__ENABLE=false\nLISTENERS__WS__DEFAULT__BIND=0.0.0.0:8083",
+            "LISTENERS__TCP__DEFAULT__BIND=127.0.0.1:1883\nLISTENER__TCP__EXTERNAL=127.0.0.1:1883",
+            "LISTENERS__TCP__DEFAULT__MOUNTPOINT=${username}/\nZONE__EXTERNAL__MOUNTPOINT=%u/",
             "ALLOW_ANONYMOUS=false\nAUTH__USER__1__USERNAME=a\nAUTH__USER__1__PASSWORD=b",
         ] {
             assert_eq!(found(variables, &[]), [""; 0], "{variables}");

@@ -38,9 +38,9 @@ pub(super) fn lines(found: &[UnappliedAccess]) -> Vec<String> {
 pub fn check(settings: &Settings) -> Result<Vec<String>, String> {
     let data_dir = &settings.node.data_dir;
     let found = unapplied(settings, data_dir);
-    if found.is_empty() || has_own_data(data_dir) { Ok(lines(&found)) } else { Err(refusal(&found)) }
-}
-
-pub(super) fn has_own_data(data_dir: &Path) -> bool {
-    data_dir.join("store").exists()
+    if found.is_empty() || super::own_data::exists(data_dir) {
+        Ok(lines(&found))
+    } else {
+        Err(refusal(&found))
+    }
 }

@@ -21,7 +21,7 @@ use platform::disk::{self, Disk};
 use serde::Serialize;
 use store::Store;
 
-use super::emqx5;
+use super::own_data;
 use node::delayed::Delayed;
 use node::retained::RetainedStore;
 
@@ -71,7 +71,7 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
             data.join(UNFINISHED).display()
         ));
     }
-    if emqx5::has_own_data(data) {
+    if own_data::exists(data) {
         return Ok(());
     }
     let all = Database::all(data);
@@ -95,6 +95,7 @@ pub fn import(settings: &Settings, data: &Data) -> Result<Stored, String> {
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
     fs::write(dir.join(UNFINISHED), "").map_err(failed)?;
+    own_data::confirm(dir)?;
     let stored = store_all(settings, &dir.join("store"), data)?;
     fs::remove_file(dir.join(UNFINISHED)).map_err(failed)?;
     Ok(stored)

@@ -10,7 +10,7 @@ use platform::Clock;
 use platform::disk::{self, DiskThread};
 use store::Store;
 
-use super::import;
+use super::{import, own_data};
 use node::alarms::Alarms;
 use node::delayed::Delayed;
 use node::ready::StartError;
@@ -35,6 +35,7 @@ impl Storage {
         let unreadable = |e: store::StoreError| StartError(e.to_string());
         let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
+        own_data::prepare(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
         let mut stamps = Vec::new();

@@ -1,0 +1,31 @@
+//! Tells whether a data directory has data of this broker. The empty files of a first start that has failed do not count.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// This file exists from the creation of the store until a node runs on it, or an import fills it.
+const UNUSED: &str = "store-unused";
+
+pub(super) fn exists(data_dir: &Path) -> bool {
+    data_dir.join("store").exists() && !data_dir.join(UNUSED).exists()
+}
+
+/// Must be called before a start opens the store.
+pub(super) fn prepare(data_dir: &Path) -> Result<(), String> {
+    if exists(data_dir) {
+        return Ok(());
+    }
+    fs::write(data_dir.join(UNUSED), "")
+        .map_err(|error| format!("{} cannot be written: {error}", data_dir.display()))
+}
+
+/// Notes that the store may have data from now on.
+pub(super) fn confirm(data_dir: &Path) -> Result<(), String> {
+    match fs::remove_file(data_dir.join(UNUSED)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(format!("{} cannot be written: {error}", data_dir.display()))
+        }
+        _ => Ok(()),
+    }
+}
