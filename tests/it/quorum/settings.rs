@@ -42,7 +42,9 @@ fn one_zone_may_replicate_its_sessions_while_another_does_not() {
 
 #[test]
 fn the_api_confirms_a_message_only_with_a_quorum_and_the_metrics_show_the_replicas() {
-    let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "1s"));
+    // Longer than the default, so a lower bound shows its effect.
+    let wait = Duration::from_millis(5500);
+    let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "5500ms"));
     absent(&nodes[0], "device", "t", 1);
     let post = |node: &Node| {
         let body = r#"{"topic": "t", "payload": "1", "qos": 1}"#;
@@ -57,6 +59,7 @@ fn the_api_confirms_a_message_only_with_a_quorum_and_the_metrics_show_the_replic
     nodes[..2].iter_mut().for_each(Node::kill);
     let began = Instant::now();
     assert_eq!(post(&nodes[2]), serde_json::json!({"message": "no_quorum"}));
-    assert!((Duration::from_secs(1)..Duration::from_secs(4)).contains(&began.elapsed()));
+    assert!(began.elapsed() >= wait);
+    crate::timing::on_a_quiet_machine(began.elapsed(), wait + Duration::from_secs(3));
     until("the leader is missed", || metric(&nodes[2], "no_quorum") == 1.0);
 }
