@@ -33,7 +33,7 @@ may_start() {
 log_of() { local name=${1#tests/}; echo "$logs/${name//\//-}.log"; }
 
 # limit_of SCRIPT : the limit only has to end a test that hangs, so it leaves room for a busy machine.
-limit_of() { echo "${LIMIT:-$((600 + 4 * $(takes "$1")))}"; }
+limit_of() { echo "${LIMIT:-$((900 + 6 * $(takes "$1")))}"; }
 
 start_script() {
 	local network=() limit log

@@ -3,7 +3,8 @@
 if $CARGO nextest --version >/dev/null 2>&1; then
 	has_nextest=true
 	rust_tests=($CARGO nextest run --workspace --locked)
-	rust_options=(--color never --status-level pass --failure-output final ${JOBS:+-j "$JOBS"})
+	rust_options=(--config "target.'cfg(unix)'.runner = ['$PWD/tools/test/own-session.sh']")
+	rust_options+=(--color never --status-level pass --failure-output final ${JOBS:+-j "$JOBS"})
 else
 	has_nextest=false
 	rust_tests=($CARGO test --workspace --locked)
