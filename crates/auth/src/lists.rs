@@ -2,6 +2,8 @@
 //!
 //! The key of a record is a list of words separated by NUL; its value is JSON.
 
+mod acl;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use crate::restriction::Restriction;
 use crate::scram::ScramKeys;
 use crate::topic_ids::TopicIds;
 use crate::traces::{ClusterTrace, TRACE};
+use acl::Acl;
 
 /// Kind of name that a ban, a user or an ACL entry belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -146,6 +149,10 @@ impl<T> ByName<T> {
         }
     }
 
+    fn take(&mut self, kind: Kind, name: &str) -> Option<T> {
+        self.0.get_mut(&kind)?.remove(name)
+    }
+
     fn len(&self) -> usize {
         self.0.values().map(HashMap::len).sum()
     }
@@ -169,7 +176,7 @@ pub struct Lists {
     accounts: ByName<Account>,
     bans: ByName<Ban>,
     users: ByName<User>,
-    acl: ByName<Vec<AclEntry>>,
+    acl: ByName<Acl>,
     traces: BTreeMap<String, ClusterTrace>,
     watched_topics: BTreeSet<String>,
     definitions: [Definitions; 3],
@@ -237,7 +244,9 @@ impl Lists {
         let by_name = who.username.and_then(|name| self.acl.get(Kind::Username, name));
         let by_kind =
             [(Kind::ClientId, by_id), (Kind::Username, by_name), (Kind::All, self.acl.get(Kind::All, ""))];
-        by_kind.into_iter().flat_map(|(kind, entries)| entries.into_iter().flatten().map(move |r| (kind, r)))
+        by_kind.into_iter().flat_map(|(kind, entries)| {
+            entries.into_iter().flat_map(Acl::newest_first).map(move |r| (kind, r))
+        })
     }
 
     /// Returns the bans that are in force at `now` (seconds since 1970).
@@ -254,7 +263,7 @@ impl Lists {
 
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
-        let entries = self.acl.all().into_iter().map(|(_, _, entries)| entries.len()).sum::<usize>();
+        let entries = self.acl.all().into_iter().map(|(_, _, acl)| acl.newest_first().count()).sum::<usize>();
         let definitions =
             self.definitions(DefinitionKind::Rule).len() + self.definitions(DefinitionKind::Resource).len();
         self.accounts.len() + self.bans.len() + self.users.len() + entries + definitions
@@ -301,18 +310,14 @@ impl Lists {
     }
 
     /// Returns the ACL entries of one holder, the newest first.
-    pub fn acl_of_holder(&self, kind: Kind, name: &str) -> &[AclEntry] {
-        self.acl.get(kind, name).map_or(&[], Vec::as_slice)
+    pub fn acl_of_holder(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
+        self.acl.get(kind, name).into_iter().flat_map(Acl::newest_first)
     }
 
     /// Returns all ACL entries, sorted by holder; those of one holder from the newest.
     pub fn acl(&self) -> Vec<(Kind, &str, &AclEntry)> {
-        let each = |(kind, name, entries): (Kind, _, _)| {
-            let entries: &Vec<AclEntry> = entries;
-            let name: &str = name;
-            entries.iter().map(move |entry| (kind, name, entry)).collect::<Vec<_>>()
-        };
-        self.acl.all().into_iter().flat_map(each).collect()
+        let all = self.acl.all().into_iter();
+        all.flat_map(|(kind, name, acl)| acl.newest_first().map(move |entry| (kind, name, entry))).collect()
     }
 
     /// Applies a changed record; `None` as the value: it was removed. Records that this version does not know have no effect.
@@ -351,20 +356,11 @@ impl Lists {
                 None
             }
             (ACL_ENTRY, _) => {
-                let is_same = |entry: &AclEntry| entry.has_key(rest);
-                let mut entries = self.acl.get(kind, name).cloned().unwrap_or_default();
-                entries.retain(|entry| !is_same(entry));
-                entries.extend(read::<AclEntry>(value).filter(is_same));
-                // Every node has the same order, in whatever order the records arrive.
-                entries.sort_by(|a, b| {
-                    (b.created_at, &b.topic, b.action, &b.only).cmp(&(
-                        a.created_at,
-                        &a.topic,
-                        a.action,
-                        &a.only,
-                    ))
-                });
-                self.acl.set(kind, name, Some(entries).filter(|entries| !entries.is_empty()));
+                let mut acl = self.acl.take(kind, name).unwrap_or_default();
+                acl.remove(rest);
+                let entry = read::<AclEntry>(value).filter(|entry| entry.words() == rest.join("\0"));
+                entry.into_iter().for_each(|entry| acl.insert(entry));
+                self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
                 Some(Change::Acl)
             }
             (word, []) => {
@@ -435,9 +431,21 @@ impl AclEntry {
     /// Returns the record key of this right of a holder. Publishing and subscribing have separate records, so one can change alone.
     /// A restriction is one more word: a version without restrictions skips the record, and does not take it for the whole ACL entry.
     pub fn key(&self, kind: Kind, name: &str) -> Vec<u8> {
-        let (holder, only) = (key(ACL_ENTRY, kind, name), self.only.to_string());
-        let words = [&holder[..], self.topic.as_bytes(), self.action.word().as_bytes(), only.as_bytes()];
-        words[..if only.is_empty() { 3 } else { 4 }].join(&0u8)
+        [key(ACL_ENTRY, kind, name), self.words().into_bytes()].join(&0u8)
+    }
+
+    /// Its key behind the holder.
+    fn words(&self) -> String {
+        let only = self.only.to_string();
+        [&self.topic, self.action.word(), &only][..if only.is_empty() { 2 } else { 3 }].join("\0")
+    }
+
+    fn place(&self) -> (u64, &str) {
+        (self.created_at, &self.topic)
+    }
+
+    fn order(&self) -> impl Ord {
+        (self.place(), self.action, &self.only)
     }
 
     /// True if these are the words of its key behind the holder.
@@ -557,6 +565,27 @@ mod tests {
         };
         assert_eq!(decided(), [Some(false), Some(true)]);
         assert_eq!(decided(), [Some(false), Some(true)]);
+    }
+
+    #[test]
+    fn many_acl_entries_of_one_holder_keep_their_order_through_changes() {
+        let (mut lists, mut expected) = (Lists::default(), BTreeMap::new());
+        for step in 0..60_000_u64 {
+            let topic = format!("t/{}", step * 7_919 % 20_011 % (1 + step));
+            let entry = entry(&topic, Action::Pub, true, step * 31 % 1_000);
+            if step % 5 == 4 {
+                lists.apply(&entry.key(Kind::Username, "joe"), None);
+                expected.remove(&topic);
+            } else {
+                put(&mut lists, &entry.key(Kind::Username, "joe"), &entry);
+                expected.insert(topic, entry.created_at);
+            }
+        }
+        let expected: BTreeSet<_> = expected.iter().map(|(topic, time)| (*time, topic.as_str())).collect();
+        assert!(expected.len() > 10_000);
+        assert!(
+            lists.acl_of_holder(Kind::Username, "joe").map(AclEntry::place).eq(expected.into_iter().rev())
+        );
     }
 
     #[test]

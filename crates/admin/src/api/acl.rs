@@ -261,13 +261,8 @@ async fn grant_one(node: &Node, item: &Value) -> Result<()> {
     let allow = rule.access == "allow";
     let (kind, name) = rule.holder();
     // The newest rule decides. So this one must be newer than the others, even if the clock of another node is ahead.
-    let newest = node
-        .shared
-        .access_control
-        .lists()
-        .acl_of_holder(kind, name)
-        .first()
-        .map_or(0, |rule| rule.created_at);
+    let newest =
+        node.shared.access_control.lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
     let created_at = Clock::epoch().0.max(newest.saturating_add(1));
     let records = rule.action.each().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());
@@ -282,15 +277,8 @@ async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
     let key = |rule: &AclEntry| (rule.key(kind, &name), None);
     let matches = |rule: &&AclEntry| rule.topic == topic;
-    let records: Vec<_> = node
-        .shared
-        .access_control
-        .lists()
-        .acl_of_holder(kind, &name)
-        .iter()
-        .filter(matches)
-        .map(key)
-        .collect();
+    let records: Vec<_> =
+        node.shared.access_control.lists().acl_of_holder(kind, &name).filter(matches).map(key).collect();
     if records.is_empty() {
         return Err(Refusal::new(Code::BadParameter, "not_found", "there is no such right"));
     }
