@@ -9,9 +9,12 @@ use mqtt::{Frame, FrameError, frame_of};
 use super::super::ring::{BATCH_MAX, BATCH_MIN};
 use super::batches::SLOT_BYTES;
 use super::*;
+use crate::shard::observers::Observers;
 
 /// Milliseconds for the packets of one connection before the others have their turn.
 const TURN_MS: u64 = 50;
+/// Pause of a connection that has used that time. The others get a whole turn meanwhile, with their output.
+const TURN_PAUSE_MS: u64 = 2;
 /// Packets, and deliveries of messages, after which the clock is read again.
 const PACKETS_PER_CLOCK_READ: u32 = 8;
 const DELIVERIES_PER_CLOCK_READ: u64 = 1_000;
@@ -51,10 +54,11 @@ struct TimeSlice {
 }
 
 impl TimeSlice {
-    /// Counts a packet. Returns true if the slice is used up.
-    fn ends(&mut self, deliveries: u64, clock: &platform::Clock) -> bool {
+    /// Counts a packet. Returns true if the slice is used up. The work of observers, such as rules, may take any time.
+    fn ends(&mut self, deliveries: u64, observers: &Observers, clock: &platform::Clock) -> bool {
         self.packets += 1;
-        let reads_clock = self.packets.is_multiple_of(PACKETS_PER_CLOCK_READ)
+        let reads_clock = observers.has_events
+            || self.packets.is_multiple_of(PACKETS_PER_CLOCK_READ)
             || deliveries - self.deliveries > DELIVERIES_PER_CLOCK_READ;
         if reads_clock {
             self.deliveries = deliveries;
@@ -322,8 +326,9 @@ impl Worker {
                         Next::Ended => return bytes.len(),
                     };
                     used += self.handle(at, &packet, &bytes[used..], now);
-                    if slice.ends(self.shard.stats().messages_delivered, &self.shared.clock) {
-                        self.yield_turn(at, now);
+                    let deliveries = self.shard.stats().messages_delivered;
+                    if slice.ends(deliveries, &self.effects.observers, &self.shared.clock) {
+                        self.end_slice(at);
                         return used;
                     }
                 }
@@ -495,6 +500,14 @@ impl Worker {
             self.effects.output(ConnId(at)).paused_until = until;
             self.read_pauses.push(Reverse((until, at)));
         }
+    }
+
+    #[cold]
+    fn end_slice(&mut self, at: u32) {
+        let Some(conn) = self.conns.get_mut(at as usize) else { return };
+        conn.input_deferred = true;
+        let paused_until = self.effects.output(ConnId(at)).paused_until;
+        self.pause_reads(at, self.shared.clock.now().plus(TURN_PAUSE_MS).max(paused_until));
     }
 
     /// Defers the remaining packets of a connection until the others of this shard have had their turn.
