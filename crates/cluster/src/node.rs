@@ -18,6 +18,7 @@ mod naming;
 mod partition;
 mod peer;
 mod phase;
+mod repairs;
 mod request;
 mod state;
 mod vacancy;
@@ -142,6 +143,7 @@ pub struct Node {
     tables: Vec<TableId>,
     /// The replicated maps. The value is the key after which the next purge of old tombstones continues.
     maps: BTreeMap<MapId, Option<Vec<u8>>>,
+    repairs: repairs::Repairs,
     phase: Phase,
     /// Nodes that may join, by name, and the time at which each grant expires.
     join_grants: BTreeMap<NodeName, u64>,
@@ -240,6 +242,7 @@ impl Node {
             topology_changed: true,
             members_changed: false,
             scratch: Vec::new(),
+            repairs: Default::default(),
         };
         this.autoclean_at = now.at + this.autoclean.unwrap_or(0) / 4;
         if has_left {
@@ -596,6 +599,9 @@ mod tests_rank;
 #[cfg(test)]
 #[path = "node/tests_rejoin.rs"]
 mod tests_rejoin;
+#[cfg(test)]
+#[path = "node/tests_repair.rs"]
+mod tests_repair;
 #[cfg(test)]
 #[path = "node/tests_vacancy.rs"]
 mod tests_vacancy;

@@ -20,7 +20,7 @@ use crate::http::socket;
 /// Time limit for GET requests. The node itself allows 10 s for the answers of other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Time limit for changes. A join over a slow network takes the longest.
+/// Time limit for changes.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Items per request. 5,000 clients are about 2 MB.

@@ -38,6 +38,8 @@ fn status(call: &mut Call<'_>) -> Outcome {
 
 fn join(call: &mut Call<'_>) -> Outcome {
     let target = json!({"node": call.arg(0)});
+    // The node itself gives up a join that makes no progress.
+    call.api.allow(std::time::Duration::from_secs(24 * 3_600));
     change(call, "join", Some(target), "Join the cluster successfully.", "Failed to join the cluster")
 }
 

@@ -1,7 +1,7 @@
 //! Streams of tables and maps to the peers, and the digests that find the differences.
 
 use super::*;
-use crate::replica::{MapTransfer, TOMBSTONE_KEEP, merge, purge, read_entries};
+use crate::replica::{CHUNK_BYTES, MapTransfer, TOMBSTONE_KEEP, merge, purge, read_entries};
 use crate::table::{CopyUpdate, Feed};
 use crate::wire::{Reader, as_u64, put, put_bytes, put_u64};
 
@@ -73,7 +73,11 @@ impl Node {
         for id in self.maps.keys() {
             if let Some(records) = fx.records(*id) {
                 let digest = records.buckets().digest();
-                put(&mut body, 3, &[&[id.0][..], &digest.sum.to_be_bytes()].concat());
+                put(
+                    &mut body,
+                    3,
+                    &[&[id.0][..], &digest.sum.to_be_bytes(), &digest.count.to_be_bytes()].concat(),
+                );
             }
         }
         put_u64(&mut body, 4, self.local.members.digest().sum);
@@ -100,6 +104,8 @@ impl Node {
                 }
                 3 => {
                     if let (Some(map), Some(root)) = (inner.byte(), inner.u64()) {
+                        // Releases before 0.4 send no count.
+                        self.repairs.note_size(MapId(map), inner.u64().unwrap_or(0));
                         self.compare_map(from, MapId(map), root, fx);
                     }
                 }
@@ -134,16 +140,19 @@ impl Node {
     /// Compares the digest of a map. On the first comparison, or if it differs twice in a row (writes may be in
     /// transit), the node with the smaller identity sends its digests by bucket.
     fn compare_map(&mut self, from: NodeId, id: MapId, sum: u64, fx: &mut dyn Effects) {
-        if !self.maps.contains_key(&id) {
+        if !self.maps.contains_key(&id) || self.is_fetching() {
             return;
         }
         let Some(records) = fx.records(id) else { return };
-        let differs = records.buckets().digest().sum != sum;
+        let own = records.buckets().digest();
+        let differs = own.sum != sum;
+        self.repairs.note_size(id, own.count);
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let first = !peer.mismatches.contains_key(&id);
         let count = peer.mismatches.entry(id).or_default();
         *count = if differs { *count + 1 } else { 0 };
-        if differs && (first || *count >= 2) && self.local.id < from && peer.map_sync.is_empty() {
+        let is_due = differs && (first || *count >= 2) && self.local.id < from && peer.map_sync.is_empty();
+        if is_due && self.repairs.begin(id, from, self.now.at) {
             let mut body = vec![id.0];
             records.buckets().write(&mut body);
             let _ = self.send(from, frame::MAP_BUCKETS, &body);
@@ -153,6 +162,15 @@ impl Node {
     pub(super) fn handle_map_sync(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         let Some((id, rest)) = body.split_first().map(|(id, rest)| (MapId(*id), rest)) else { return };
         let Some(records) = fx.records(id) else { return };
+        if kind != frame::MAP_BUCKETS {
+            self.repairs.extend(id, from, self.now.at);
+        } else if self.is_fetching()
+            || self.is_sending(id, from)
+            || !self.repairs.begin(id, from, self.now.at)
+        {
+            // The peer asks again after its next comparison.
+            return;
+        }
         let mut wanted = Vec::new();
         let transfer = match kind {
             frame::MAP_BUCKETS => records
@@ -187,15 +205,24 @@ impl Node {
         }
     }
 
+    fn is_sending(&self, map: MapId, to: NodeId) -> bool {
+        self.peers.get(&to).is_some_and(|peer| peer.map_sync.iter().any(|transfer| transfer.map() == map))
+    }
+
     pub(super) fn handle_records(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         self.extend_fetch(from);
         let Some((id, entries)) = body.split_first() else { return };
         let Some(records) = fx.records(MapId(*id)) else { return };
-        let (clock, now) = (&mut self.clock, self.now);
+        let (clock, now, mut count) = (&mut self.clock, self.now, 0);
         read_entries(entries, |key, stamp, value| {
             clock.observe(stamp, now);
             merge(records, key, stamp, value, Origin::Peer, now.unix);
+            count += 1;
         });
+        // A new write comes alone.
+        if count > 1 || body.len() >= CHUNK_BYTES {
+            self.repairs.extend(MapId(*id), from, now.at);
+        }
     }
 
     pub(super) fn send_swim(&mut self) {

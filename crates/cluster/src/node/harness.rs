@@ -198,6 +198,8 @@ pub(crate) struct Harness {
     pub loss: u32,
     /// Milliseconds by which overloaded hosts delay each handshake and packet at most.
     pub overload: u64,
+    /// Bytes that each link carries in a millisecond.
+    pub rate: u64,
     pub at: u64,
     /// The seed that repeats this run.
     seed: u64,
@@ -216,6 +218,7 @@ impl Harness {
             cut: BTreeSet::new(),
             loss: 0,
             overload: 0,
+            rate: u64::MAX,
             at: 0,
             seed,
             rng: StdRng::seed_from_u64(seed),
@@ -385,6 +388,7 @@ impl Harness {
                     if connection.ends[side] == (i, link) {
                         let at =
                             (self.at + delay).max(connection.in_flight[side].back().map_or(0, |(at, _)| *at));
+                        let at = at + bytes.len() as u64 / self.rate;
                         connection.in_flight[side].push_back((at, bytes.clone()));
                     }
                 }

@@ -242,6 +242,11 @@ impl Node {
         }
     }
 
+    /// True while a joining node gets all maps from its target.
+    pub(super) fn is_fetching(&self) -> bool {
+        matches!(&self.phase, Phase::Joining(Join { step: JoinStep::Fetch(_), .. }))
+    }
+
     pub(super) fn extend_fetch(&mut self, from: NodeId) {
         if let Phase::Joining(join) = &mut self.phase
             && join.step == JoinStep::Fetch(from)

@@ -12,7 +12,7 @@ mod clock;
 mod sync;
 
 pub use clock::{Clock, SKEW_MAX, Stamp};
-pub(crate) use sync::{MapTransfer, put_entry, read_entries};
+pub(crate) use sync::{CHUNK_BYTES, MapTransfer, put_entry, read_entries};
 
 use crate::digest::{Digest, hash};
 use crate::effects::Records;

@@ -6,7 +6,7 @@ use crate::node::frame;
 use crate::wire::{Reader, put_bytes};
 
 /// Approximate size of a chunk.
-const CHUNK_BYTES: usize = 64 * 1024;
+pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of records examined for one chunk.
 const VISITS_MAX: usize = 20_000;
 
