@@ -3,12 +3,35 @@
 use serde_json::{Value, json};
 
 use super::{becomes, copying, data, get, republish_to, started};
+use crate::client::LIMIT;
 use crate::node::Node;
 
 /// Returns counters of a rule, or of the action at this JSON pointer.
 fn counters(node: &Node, rule: &str, action: &str, names: &[&str]) -> Value {
     let rule = get(node, &format!("rules/{rule}"));
     names.iter().map(|name| rule.pointer(action).unwrap()["metrics"][0][name].clone()).collect()
+}
+
+#[test]
+fn a_device_whose_messages_cost_much_time_lets_the_others_have_their_turn() {
+    let mut node = Node::new();
+    node.set("node.shards", "1");
+    let params = json!({"target_topic": "single", "target_qos": 0, "payload_tmpl": ""});
+    let actions = json!([{"name": "republish", "params": params}]);
+    data(
+        node.start(),
+        "POST rules",
+        json!({"rawsql": "FOREACH payload.readings FROM \"t\"", "actions": actions}),
+    );
+    let (mut device, mut other) = (node.client("device"), node.client("other"));
+    other.subscribe("t", 0);
+    let costly = format!("{{\"readings\":[{}1]}}", "1,".repeat(1_500));
+    (0..8).for_each(|_| _ = device.send_publish("t", costly.as_bytes(), 0, false, vec![]));
+    other.message_within(6 * LIMIT).expect("the first message");
+    other.publish("t", "own", 0);
+    let before =
+        std::iter::from_fn(|| other.message_within(6 * LIMIT)).take_while(|it| it.text() != "own").count();
+    assert!(before < 6, "{before} further messages were handled first");
 }
 
 #[test]
