@@ -302,8 +302,10 @@ impl Engine {
                 assert!(log.append(entry, at), "Raft leaves no gap in its log");
             }
         }
-        // A leader sends entries while it writes them. But a single voter leads before its term is on disk, and could use it again.
         let mut later = ready.take_persisted_messages();
+        // The answer to a heartbeat confirms no entry. Behind a slow sync it would cost the leader its quorum.
+        self.send(later.extract_if(.., |m| m.msg_type == MessageType::MsgHeartbeatResponse).collect(), out);
+        // A leader sends entries while it writes them. But a single voter leads before its term is on disk, and could use it again.
         if journal.is_synced(self.vote_sync) {
             self.send(ready.take_messages(), out);
         } else {

@@ -93,6 +93,9 @@ pub(crate) struct Status {
     pub lacks_memory: bool,
     #[serde(deserialize_with = "codec::or_default")]
     pub regard: Option<Regard>,
+    /// The longest of its last syncs.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub sync_ms: Option<u64>,
 }
 
 /// The part of a status that is about its receiver.

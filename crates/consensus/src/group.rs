@@ -11,6 +11,7 @@ mod loads;
 mod reads;
 mod report;
 mod shortage;
+mod slow_disk;
 mod snapshots;
 mod stopping;
 mod verify;
@@ -36,6 +37,7 @@ use lead::Leadership;
 use loads::Loads;
 use reads::Reads;
 pub use report::{Report, Role};
+pub use slow_disk::SlowDisk;
 
 /// Milliseconds between two statuses while nothing changes.
 const STATUS_MS: u64 = 200;
@@ -313,6 +315,7 @@ impl<M: Machine, T> Group<M, T> {
         if !self.is_active(now) {
             return;
         }
+        self.journal.time_syncs(now.at);
         let is_tick = now.at >= self.tick_at;
         if is_tick {
             self.tick_at = now.at + TICK_MS;
@@ -400,13 +403,15 @@ impl<M: Machine, T> Group<M, T> {
             lacks_disk: self.lacks_disk(),
             lacks_memory: self.lacks_memory(),
             regard: None,
+            sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
         };
         let is_known = |(told, at): (Status, u64)| {
             // The steps of a stop wait for statuses.
             let is_awaited =
                 || self.is_stopping || self.peers.statuses(now.at).any(|status| status.is_stopping);
             let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
-            Status { last: status.last, applied: status.applied, ..told } == status && is_recent
+            let Status { last, applied, sync_ms, .. } = status;
+            Status { last, applied, sync_ms, ..told } == status && is_recent
         };
         if !self.told.is_some_and(is_known) {
             self.told = Some((status, now.at));

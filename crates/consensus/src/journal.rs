@@ -23,8 +23,10 @@ pub const RECORD_HEADER_BYTES: u64 = 20;
 /// The first byte of a record: a [`Turn`] and perhaps [`Notes`], or blobs that are in no entry.
 const TURN: u8 = 0;
 const BLOBS: u8 = 1;
-/// A disk counts as stuck when a sync has taken so long.
+/// A disk counts as stuck when a sync has taken so long. A sync may have to wait as long for the one before.
 pub(crate) const STUCK_MS: u64 = 2_000;
+/// Milliseconds after the last sync for which the times of the last syncs count.
+const TIMES_FRESH_MS: u64 = 60_000;
 /// Entries with fewer bytes are quicker to copy than to share.
 const SHARED_BYTES_MIN: usize = 512;
 
@@ -119,6 +121,11 @@ pub(crate) struct Journal {
     synced: u64,
     /// Syncs under way, with the times at which they were asked for.
     syncs: VecDeque<(u64, u64)>,
+    /// The beginning of a sync that has ended since the last turn.
+    ended: Option<u64>,
+    /// The end of the last sync, and the milliseconds that the last ones have taken.
+    progress_at: u64,
+    times: [Option<u64>; 4],
     tickets: u64,
 }
 
@@ -189,7 +196,25 @@ impl Journal {
 
     pub fn synced(&mut self, address: u64) {
         self.synced = self.synced.max(address);
+        if let Some((_, since)) = self.syncs.front().filter(|(sync, _)| *sync <= address) {
+            self.ended.get_or_insert(self.progress_at.max(*since));
+        }
         self.syncs.retain(|(sync, _)| *sync > address);
+    }
+
+    /// Called in each turn.
+    pub fn time_syncs(&mut self, now: u64) {
+        if let Some(began) = self.ended.take() {
+            (self.times[0], self.progress_at) = (Some(now.saturating_sub(began)), now);
+            self.times.rotate_left(1);
+        }
+    }
+
+    /// The shortest and the longest time of the last syncs.
+    pub fn sync_times(&self, now: u64) -> Option<(u64, u64)> {
+        let (shortest, longest) =
+            self.times.into_iter().min().flatten().zip(self.times.into_iter().max().flatten())?;
+        (now < self.progress_at + TIMES_FRESH_MS).then_some((shortest, longest))
     }
 
     /// A number by which the driver answers an effect.
@@ -203,6 +228,9 @@ impl Journal {
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {
-        self.syncs.front().is_some_and(|(_, since)| now >= since + STUCK_MS)
+        let last_end = if self.ended.is_some() { now } else { self.progress_at };
+        self.syncs
+            .front()
+            .is_some_and(|&(_, since)| now >= last_end.clamp(since, since + STUCK_MS) + STUCK_MS)
     }
 }

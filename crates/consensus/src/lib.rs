@@ -35,7 +35,7 @@ pub use capacity::{Capacity, Shortage};
 pub use effect::{Checkpoint, Effect, Event, Read};
 pub use format_1::Conversion;
 pub use frame::Marks;
-pub use group::{Group, Report, Role, Setup};
+pub use group::{Group, Report, Role, Setup, SlowDisk};
 pub use id::NodeKey;
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::Fork;

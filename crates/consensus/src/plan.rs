@@ -41,6 +41,8 @@ pub(crate) struct Survey {
     pub joiner: Option<ReplicaId>,
     /// Nodes that stop together with a voter have had the time to say so.
     pub are_stops_known: bool,
+    /// The voter with the fastest disk, if that of the leader is much slower than those of a quorum.
+    pub faster: Option<ReplicaId>,
 }
 
 impl Survey {
@@ -67,6 +69,9 @@ impl Survey {
         {
             return Some(Step::HandOver(successor));
         }
+        if let Some(faster) = self.faster.filter(|id| self.voters.contains(&(Health::Fit, *id))) {
+            return Some(Step::HandOver(faster));
+        }
         let reliable = self.count(&[Health::Fit, Health::Behind, Health::Silent]);
         let gone = find(&self.voters, Health::Gone).or(find(&self.learners, Health::Gone));
         let promoted = find(&self.learners, Health::Fit).filter(|_| reliable < wanted);
@@ -91,7 +96,7 @@ mod tests {
     fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
         let numbered = |list: &[Health], first| list.iter().copied().zip((first..).map(ReplicaId)).collect();
         let (voters, learners) = (numbered(voters, 1), numbered(learners, 11));
-        let survey = Survey { leader, voters, learners, joiner: None, are_stops_known: true };
+        let survey = Survey { leader, voters, learners, joiner: None, are_stops_known: true, faster: None };
         match survey.next_step(wanted) {
             None => "nothing".into(),
             Some(Step::HandOver(id)) => format!("leader {}", id.0),

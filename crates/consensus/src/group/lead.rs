@@ -183,7 +183,8 @@ impl<M: Machine, T> Group<M, T> {
         let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
-        Survey { leader, voters, learners, joiner, are_stops_known }
+        let faster = self.slow_disk(now).map(|slow| slow.fastest);
+        Survey { leader, voters, learners, joiner, are_stops_known, faster }
     }
 
     fn health(&self, engine: &Engine, replica: ReplicaId, now: Now) -> Health {

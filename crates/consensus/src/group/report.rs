@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::id::ReplicaId;
-use crate::{Machine, Marks, NodeKey, Now, Shortage};
+use crate::{Machine, Marks, NodeKey, Now, Shortage, SlowDisk};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -42,6 +42,7 @@ pub struct Report {
     /// See [`Group::is_held_back`].
     pub is_held_back: bool,
     pub shortage: Option<Shortage>,
+    pub slow_disk: Option<SlowDisk>,
 }
 
 impl<M: Machine, T> Group<M, T> {
@@ -130,6 +131,7 @@ impl<M: Machine, T> Group<M, T> {
             journal_bytes: self.capacity.journal_bytes,
             is_held_back: self.is_held_back(now),
             shortage: self.shortage(now),
+            slow_disk: self.slow_disk(now),
             ..Report::default()
         };
         let Some(engine) = self.engine.as_ref().filter(|_| !self.is_superseded(now)) else { return bare };

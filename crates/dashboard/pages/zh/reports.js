@@ -273,6 +273,8 @@ export const reports = {
     "本节点拒绝持久会话及所有 QoS 1、2 消息：它没有数据或成员列表，其集群可能不可达。`emqx_ctl cluster discovery` 显示无响应的节点。若是新集群，请启动这些节点或执行 `emqx_ctl durable found`",
   "This node refuses messages for persistent sessions, as the {+what} of {node} is nearly full. Clients can still take theirs. Make room there, or end the sessions with the longest queues":
     "{node} 的{+what}将满，本节点拒绝发给持久会话的消息。客户端仍可接收已有消息。请释放空间，或结束队列最长的会话",
+  "A sync of this node's disk takes {own_ms} ms, and {others_ms} ms on a quorum of the others. So this node leaves the lead to them, and its own persistent clients wait longer. Check the disk":
+    "本节点磁盘同步一次需 {own_ms} 毫秒，其他多数节点只需 {others_ms} 毫秒。因此本节点不担任领导者，其持久客户端的等待时间更长。请检查磁盘",
   disk: "磁盘",
   memory: "内存",
   "it takes too long": "耗时过长",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker::replicated::{QueueMetrics, ReplicaMetrics};
-use consensus::{Event, NodeKey, Now, Shortage, Standing};
+use consensus::{Event, NodeKey, Now, Shortage, SlowDisk, Standing};
 use platform::format::size;
 use serde_json::json;
 
@@ -16,6 +16,7 @@ const NO_COPY: &str = "sessions_no_copy";
 const COPY_MISSING: &str = "sessions_copy_missing";
 const NOT_REPLICATED: &str = "sessions_not_replicated";
 const DISK_FULL: &str = "sessions_disk_full";
+const DISK_SLOW: &str = "sessions_disk_slow";
 const MEMORY_FULL: &str = "sessions_memory_full";
 const NOT_FOUNDED: &str = "sessions_not_founded";
 const DIVERGED: &str = "sessions_diverged";
@@ -145,7 +146,7 @@ impl Host {
         }
     }
 
-    /// The alarms that are due, with their messages. Each needs a row in `problems.rs`.
+    /// The alarms that are due, with their messages. Each that affects all clients or their data needs a row in `problems.rs`.
     fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
         let Some((replica, view)) = &self.running else { return Vec::new() };
         let ReplicaMetrics { group, crowded, .. } = replica.metrics(now).unwrap_or_default();
@@ -172,6 +173,7 @@ impl Host {
             (NO_COPY, no_copy(status)),
             (COPY_MISSING, copy_missing(status)),
             shortage,
+            (DISK_SLOW, group.slow_disk.map(disk_slow)),
             (QUEUE_HIGH, queue_high(crowded)),
             (ALONE, status.is_alone.then(|| alone(view))),
             (NOT_REPLICATED, self.not_replicated(status)),
@@ -281,6 +283,13 @@ impl Host {
 fn queue_status(queue: QueueMetrics, now: Now) -> QueueStatus {
     let QueueMetrics { name, messages, bytes, bytes_max, refuses, oldest } = queue;
     QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
+}
+
+fn disk_slow(SlowDisk { own_ms, others_ms, .. }: SlowDisk) -> String {
+    format!(
+        "A sync of this node's disk takes {own_ms} ms, and {others_ms} ms on a quorum of the others. So this node leaves the lead to \
+         them, and its own persistent clients wait longer. Check the disk"
+    )
 }
 
 fn queue_high((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option<String> {

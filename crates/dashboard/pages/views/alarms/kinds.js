@@ -92,6 +92,12 @@ function kinds() {
       todo: t("Start the missing nodes, or repair the network or the disk."),
       more: cluster,
     },
+    sessions_disk_slow: {
+      title: t("The disk of a node is slow"),
+      text: t("Only the persistent clients of this node wait for it."),
+      todo: t("Check the disk."),
+      more: cluster,
+    },
     sessions_copy_missing: {
       title: t("A copy of the sessions is missing"),
       text: t("A further failure may stop persistent sessions or lose messages."),

@@ -23,6 +23,40 @@ fn an_acknowledgement_takes_as_long_as_the_syncs_of_the_fastest_quorum() {
 }
 
 #[test]
+fn equally_slow_disks_keep_their_leader_and_refuse_nobody() {
+    let nodes = Cluster::new(3);
+    let mut consumer = device(&nodes[2], "device");
+    consumer.subscribe("t", 1);
+    let (term, mut publisher) = (nodes[0].replica().group.term, nodes[1].client("publisher"));
+    nodes.iter().for_each(|node| node.slow_syncs(1_500));
+    let send = |number: u32| {
+        nodes.wait(400);
+        publisher.send_publish("t", &number.to_string(), 1)
+    };
+    let ids: Vec<u16> = (1..=60).map(send).collect();
+    ids.into_iter().for_each(|id| assert_eq!(publisher.answer(id), Reason::Success));
+    gets_each_once(&mut consumer, 1..=60);
+    assert!(nodes.iter().map(Node::replica).all(|it| it.group.term == term && it.group.slow_disk.is_none()));
+}
+
+#[test]
+fn a_leader_whose_disk_is_much_slower_hands_over_within_ten_seconds() {
+    let nodes = Cluster::new(3);
+    absent(&nodes[1], "device", "t", 1);
+    nodes[0].slow_syncs(800);
+    let (began, mut publisher) = (nodes.now(), nodes[1].client("publisher"));
+    while nodes.now() < began + 10_000 {
+        publisher.publish("t", "early", 1);
+        nodes.wait(200);
+    }
+    assert_ne!(nodes.leader(), 0);
+    assert!(nodes[0].replica().group.slow_disk.is_some_and(|slow| slow.own_ms >= 800));
+    let began = nodes.now();
+    publisher.publish("t", "late", 1);
+    assert!(nodes.now() - began < 20);
+}
+
+#[test]
 fn a_leader_whose_disk_is_stuck_gives_way() {
     let nodes = Cluster::new(3);
     absent(&nodes[1], "device", "t", 1);

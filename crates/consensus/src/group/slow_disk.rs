@@ -1,0 +1,34 @@
+//! A disk that is much slower than those of a quorum. A leader applies only the entries on its own disk, and appends only a few more.
+//! So it would slow the clients of all nodes, and hands over instead.
+
+use super::Group;
+use crate::id::ReplicaId;
+use crate::{Machine, Now};
+
+/// Each of the last syncs has taken at least so many milliseconds, and so many times as long as any of the others.
+const SLOW_MS: u64 = 250;
+const SLOW_FACTOR: u64 = 4;
+
+/// The milliseconds of a sync on this node, and on a quorum of the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlowDisk {
+    pub own_ms: u64,
+    pub others_ms: u64,
+    pub(crate) fastest: ReplicaId,
+}
+
+impl<M: Machine, T> Group<M, T> {
+    pub(super) fn slow_disk(&self, now: Now) -> Option<SlowDisk> {
+        let (own_ms, _) = self.journal.sync_times(now.at).filter(|(shortest, _)| *shortest >= SLOW_MS)?;
+        let voters = &self.engine.as_ref()?.log().replicas.voters;
+        let working = self
+            .peers
+            .statuses(now.at)
+            .filter(|it| voters.contains(&it.replica) && !it.is_stuck && !it.is_stopping);
+        let mut times: Vec<_> =
+            working.filter_map(|status| Some((status.sync_ms?, status.replica))).collect();
+        times.sort_unstable();
+        let (others_ms, _) = *times.get(voters.len() / 2)?;
+        (own_ms / SLOW_FACTOR >= others_ms).then(|| SlowDisk { own_ms, others_ms, fastest: times[0].1 })
+    }
+}
