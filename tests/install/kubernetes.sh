@@ -117,6 +117,7 @@ renders clusterDomain=corp.example. "SUFFIX: svc.corp.example" ").svc.corp.examp
 renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__DISCOVERY=dns "default.svc.corp.example" ").svc.corp.example"
 renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__K8S__ADDRESS_TYPE=dns "SUFFIX: pod.corp.example"
 renders service.coap=5683,emqxConfig.EMQX_COAP__BIND__UDP__1=0.0.0.0:6683 "port: 5683" "containerPort: 6683" "protocol: UDP"
+renders rackLabel=topology.kubernetes.io/zone "EMQX_NODE__RACK" "metadata.labels['topology.kubernetes.io/zone']"
 renders image.tag=0.1.0 "image: flockmq:0.1.0"
 renders image.tag=4.4.19 "$(grep 'image: ' deploy/kubernetes/emqx.yaml)"
 refused "at least 10" terminationGracePeriodSeconds=0

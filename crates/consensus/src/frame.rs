@@ -7,7 +7,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, Raw};
-use crate::id::{GroupId, ReplicaId};
+use crate::id::{GroupId, Rack, ReplicaId};
 use crate::journal::Head;
 use crate::ledger::Proposal;
 use crate::lineage::Prefix;
@@ -96,6 +96,8 @@ pub(crate) struct Status {
     /// The longest of its last syncs.
     #[serde(deserialize_with = "codec::or_default")]
     pub sync_ms: Option<u64>,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub rack: Option<Rack>,
 }
 
 /// The part of a status that is about its receiver.

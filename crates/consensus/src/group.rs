@@ -23,7 +23,7 @@ use crate::clock::Clock;
 use crate::codec::{self, Raw};
 use crate::engine::{Engine, TICK_MS};
 use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
-use crate::id::{Dice, GroupId, ReplicaId};
+use crate::id::{Dice, GroupId, Rack, ReplicaId};
 use crate::journal::Journal;
 use crate::ledger::{Ledger, Proposal};
 use crate::lineage::Lineage;
@@ -55,6 +55,8 @@ pub struct Setup {
     pub is_wanted: bool,
     /// The number of voters, while this node leads.
     pub voters: usize,
+    /// The leader chooses voters of different racks. A node without one shares it with nobody.
+    pub rack: Option<Rack>,
     /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
     pub log_bytes: u64,
     /// Bytes a second that a leader sends from its disk.
@@ -404,6 +406,7 @@ impl<M: Machine, T> Group<M, T> {
             lacks_memory: self.lacks_memory(),
             regard: None,
             sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
+            rack: self.setup.rack,
         };
         let is_known = |(told, at): (Status, u64)| {
             // The steps of a stop wait for statuses.
@@ -426,6 +429,10 @@ impl<M: Machine, T> Group<M, T> {
         let heard = self.heard.of(node).filter(|heard| heard.group == self.id());
         let (replica, applied) = heard.map_or((ReplicaId(0), 0), |heard| (heard.replica, heard.applied));
         Regard { replica, applied, consent: self.consent(node, now) }
+    }
+
+    fn rack_of(&self, node: NodeKey) -> Option<Rack> {
+        if node == self.setup.node { self.setup.rack } else { self.peers.last_status(node)?.rack }
     }
 
     fn is_stuck(&self, now: Now) -> bool {

@@ -11,6 +11,16 @@ const SERIAL_BITS: u32 = 24;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeKey(u64);
 
+/// Stands for nodes that may fail together, such as those of an availability zone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rack(u64);
+
+impl Rack {
+    pub fn named(name: &str) -> Rack {
+        Rack(xxhash_rust::xxh3::xxh3_64(name.as_bytes()))
+    }
+}
+
 impl NodeKey {
     pub(crate) const NONE: NodeKey = NodeKey(0);
 

@@ -36,7 +36,7 @@ pub use effect::{Checkpoint, Effect, Event, Read};
 pub use format_1::Conversion;
 pub use frame::Marks;
 pub use group::{Group, Report, Role, Setup, SlowDisk};
-pub use id::NodeKey;
+pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::Fork;
 pub use machine::{Image, Machine, Position, Size, Work};

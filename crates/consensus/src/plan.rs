@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::ReplicaId;
+use crate::id::{Rack, ReplicaId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
@@ -43,6 +43,9 @@ pub(crate) struct Survey {
     pub are_stops_known: bool,
     /// The voter with the fastest disk, if that of the leader is much slower than those of a quorum.
     pub faster: Option<ReplicaId>,
+    pub leader_rack: Option<Rack>,
+    /// Of the other replicas, as far as they have one.
+    pub racks: Vec<(ReplicaId, Rack)>,
 }
 
 impl Survey {
@@ -60,6 +63,25 @@ impl Survey {
         all.filter(|health| healths.contains(health)).count()
     }
 
+    /// The number of other reliable voters in the rack of a replica.
+    fn neighbours(&self, id: ReplicaId) -> usize {
+        let rack_of =
+            |id: ReplicaId| self.racks.iter().find(|(other, _)| *other == id).map(|(_, rack)| *rack);
+        let Some(own) = rack_of(id) else { return 0 };
+        let others = self.voters.iter().filter(|(health, other)| *other != id && *health < Health::Failing);
+        others
+            .map(|(_, other)| rack_of(*other))
+            .chain([self.leader_rack])
+            .filter(|it| *it == Some(own))
+            .count()
+    }
+
+    /// True if the voters would be spread better with this learner in place of one of them.
+    fn spreads_voters(&self, learner: ReplicaId, wanted: usize) -> bool {
+        let is_calm = self.count(&[Health::Fit]) == wanted && self.voters.len() + 1 == wanted;
+        is_calm && self.voters.iter().any(|(_, id)| self.neighbours(*id) > self.neighbours(learner))
+    }
+
     /// `wanted`: the number of voters, if there are so many nodes.
     pub fn next_step(&self, wanted: usize) -> Option<Step> {
         let find =
@@ -74,11 +96,14 @@ impl Survey {
         }
         let reliable = self.count(&[Health::Fit, Health::Behind, Health::Silent]);
         let gone = find(&self.voters, Health::Gone).or(find(&self.learners, Health::Gone));
-        let promoted = find(&self.learners, Health::Fit).filter(|_| reliable < wanted);
+        let fit = self.learners.iter().filter(|(health, _)| *health == Health::Fit).map(|(_, id)| *id);
+        let promoted = fit.min_by_key(|id| self.neighbours(*id));
+        let promoted = promoted.filter(|id| reliable < wanted || self.spreads_voters(*id, wanted));
         // Absent voters lose their votes before one that stops, as each change needs a quorum. No more lose it than necessary: a voter
         // that returns helps at once if another one has failed meanwhile.
         let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.stop_costs_quorum());
-        let demoted = self.voters.iter().max().filter(|_| self.leader == Health::Fit && has_too_many);
+        let demoted = self.voters.iter().max_by_key(|(health, id)| (*health, self.neighbours(*id), *id));
+        let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
             .or(self.joiner.map(Change::Learner))
             .or(promoted.map(Change::Voter))
@@ -96,7 +121,16 @@ mod tests {
     fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
         let numbered = |list: &[Health], first| list.iter().copied().zip((first..).map(ReplicaId)).collect();
         let (voters, learners) = (numbered(voters, 1), numbered(learners, 11));
-        let survey = Survey { leader, voters, learners, joiner: None, are_stops_known: true, faster: None };
+        let survey = Survey {
+            leader,
+            voters,
+            learners,
+            joiner: None,
+            are_stops_known: true,
+            faster: None,
+            leader_rack: None,
+            racks: Vec::new(),
+        };
         match survey.next_step(wanted) {
             None => "nothing".into(),
             Some(Step::HandOver(id)) => format!("leader {}", id.0),

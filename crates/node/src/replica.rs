@@ -15,7 +15,7 @@ use broker::replicated::{
     Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Output, Replica, Sessions,
 };
 use config::{SessionDurability, Settings};
-use consensus::{Capacity, Fork, Now, Recovery, Setup, Standing, Uptime};
+use consensus::{Capacity, Fork, Now, Rack, Recovery, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
@@ -57,6 +57,7 @@ pub struct Host {
     early: Vec<Batch>,
     is_wanted: bool,
     voters: usize,
+    rack: Option<Rack>,
     alone_after: Option<Duration>,
     move_rate: Option<u64>,
     /// Waiting for the proposals of an import.
@@ -87,6 +88,7 @@ impl Host {
             is_wanted: is_wanted(all),
             discovery: (all.cluster.discovery.is_automatic() && is_wanted(all)).then_some(discovery),
             voters: all.broker.session_replicas,
+            rack: all.node.rack.as_deref().filter(|name| !name.is_empty()).map(Rack::named),
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
             importers: VecDeque::new(),
@@ -165,6 +167,7 @@ impl Host {
                 seed,
                 is_wanted,
                 voters,
+                rack: self.rack,
                 log_bytes: LOG_BYTES,
                 move_rate: self.move_rate,
                 alone_after: self.alone_after.map(|time| time.as_millis() as u64),

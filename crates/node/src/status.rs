@@ -175,6 +175,9 @@ pub struct ReplicaStatus {
     /// A member runs an earlier release: limits in bytes, work queues, going on alone and surviving wills are off.
     #[serde(default)]
     pub has_old_rules: bool,
+    /// The voters of one `node.rack`, if the others are no quorum without them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vital_rack: Vec<String>,
 }
 
 /// The queue of a replicated session or of a shared group.

@@ -6,7 +6,7 @@ use broker::replicated::{Batch, BufferQuery, Output, Replica, Sessions};
 use broker::routes::Change;
 use broker::{SessionDurability, Settings};
 use cluster::{NodeId, Now};
-use consensus::{Capacity, Machine, NodeKey, Read, Recovery, Setup, Standing, Uptime};
+use consensus::{Capacity, Machine, NodeKey, Rack, Read, Recovery, Setup, Standing, Uptime};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -180,6 +180,8 @@ impl Replicated {
                 seed,
                 is_wanted: self.settings.durability == SessionDurability::Quorum,
                 voters: 3,
+                rack: [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)]
+                    .map(Rack::named),
                 // Short logs make many checkpoints and snapshots.
                 log_bytes: [2_000, 20_000, 1 << 20][(seed >> 8) as usize % 3],
                 move_rate: Some(50_000).filter(|_| seed.is_multiple_of(3)),

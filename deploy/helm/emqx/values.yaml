@@ -114,6 +114,9 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 
+# A label of the pod that names its zone, for node.rack. Kubernetes 1.35 copies topology.kubernetes.io/zone from the host to each pod.
+rackLabel: ""
+
 # initContainers: []
 extraArgs: []
 extraEnv: []

@@ -8,6 +8,19 @@ use crate::http_api::{API, send};
 use crate::metrics::{scrape, value};
 
 #[test]
+fn the_doctor_names_the_voters_of_a_zone_whose_loss_would_cost_the_quorum() {
+    let mut nodes = quorum_with(3, |node| node.set("node.rack", "eu-west-1a"));
+    let warns = |node: &Node| node.ctl(&["cluster", "doctor"]).out.contains("have the same node.rack");
+    until("the doctor warns", || warns(&nodes[0]));
+    for (node, zone) in nodes[1..].iter_mut().zip(["eu-west-1b", "eu-west-1c"]) {
+        node.stop();
+        node.set("node.rack", zone);
+        node.start();
+    }
+    until("the doctor is content", || !warns(&nodes[0]));
+}
+
+#[test]
 fn a_single_voter_goes_on_without_its_learners() {
     let mut nodes = cluster_with(3, |node| {
         replicating(node);

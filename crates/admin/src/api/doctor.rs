@@ -6,6 +6,7 @@ use cluster::bus::handshake::{VERSION_MAX, VERSION_MIN};
 use node::Node;
 use node::control::message::ControlCommand;
 use node::doctor::{self, Finding, LocalNode, PortMode, Verdict};
+use node::shard::message::ShardCommand;
 
 use super::health::{NO_ANSWER, Problem, problems};
 use crate::state::Admin;
@@ -34,6 +35,7 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     findings.extend(missing_lanes(admin, &targets).await);
     findings.extend(duplicate_nodes(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
+    findings.extend(rack_finding(admin).await);
     findings.extend(problem_findings(admin).await);
     findings
 }
@@ -78,6 +80,18 @@ async fn missing_lanes(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
         advice: "mend what is wrong above, or run the doctor over there: one direction is enough".into(),
     };
     unreached.into_iter().filter(|node| nodes.contains(node)).map(finding).collect()
+}
+
+async fn rack_finding(admin: &Admin) -> Option<Finding> {
+    let durable = admin.node.shards[0].ask(ShardCommand::DurableSessions).await.ok()?;
+    let voters = Some(durable.replica?.vital_rack.join(", ")).filter(|names| !names.is_empty())?;
+    Some(Finding {
+        node: admin.node.name.clone(),
+        check: "zones".into(),
+        result: Verdict::Wrong,
+        found: format!("the loss of one zone would cost the quorum: {voters} have the same node.rack"),
+        advice: "run nodes in at least three zones".into(),
+    })
 }
 
 /// The state of automatic discovery. `None` if nodes are joined by hand.

@@ -34,6 +34,8 @@ settings! {
         /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of
         /// system calls ends processes that try.
         io_uring: bool = flag, ["node.io_uring": Flag = "on"];
+        /// Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.
+        rack: Option<String> = optional(string), ["node.rack": Text];
         /// Number of threads that serve clients; 0 is one for each core.
         shards: usize = number, ["node.shards": Integer = "0" where between::<0, 256>];
         /// Time at the beginning of a stop in which `/ready` answers 503 while the node still serves and admits clients. Choose the time

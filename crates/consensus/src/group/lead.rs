@@ -184,7 +184,17 @@ impl<M: Machine, T> Group<M, T> {
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
         let faster = self.slow_disk(now).map(|slow| slow.fastest);
-        Survey { leader, voters, learners, joiner, are_stops_known, faster }
+        let racks = replicas.all().filter_map(|id| Some((id, self.rack_of(id.node())?))).collect();
+        Survey {
+            leader,
+            voters,
+            learners,
+            joiner,
+            are_stops_known,
+            faster,
+            leader_rack: self.setup.rack,
+            racks,
+        }
     }
 
     fn health(&self, engine: &Engine, replica: ReplicaId, now: Now) -> Health {

@@ -43,6 +43,8 @@ pub struct Report {
     pub is_held_back: bool,
     pub shortage: Option<Shortage>,
     pub slow_disk: Option<SlowDisk>,
+    /// The voters of a rack without which the others are no quorum, if the loss of one voter would leave one.
+    pub vital_rack: Vec<NodeKey>,
 }
 
 impl<M: Machine, T> Group<M, T> {
@@ -150,7 +152,19 @@ impl<M: Machine, T> Group<M, T> {
             let works = status.replica == *id && status.group == Some(engine.group) && !status.is_stuck;
             works.then(|| (id.node(), status.last.1))
         };
+        let rack = |id: &ReplicaId| -> Vec<NodeKey> {
+            let (own, all) = (self.rack_of(id.node()), replicas.voters.iter().map(|id| id.node()));
+            all.filter(|node| own.is_some() && self.rack_of(*node) == own).collect()
+        };
+        let is_vital = |rack: &Vec<NodeKey>| rack.len() > 1 && 2 * rack.len() >= replicas.voters.len();
         Report {
+            vital_rack: replicas
+                .voters
+                .iter()
+                .map(rack)
+                .find(is_vital)
+                .filter(|_| replicas.voters.len() > 2)
+                .unwrap_or_default(),
             copies: replicas.voters.iter().filter_map(copy).collect(),
             role: roles.into_iter().find(|(is, _)| *is).map_or(Role::Waiting, |(_, role)| role),
             leader,

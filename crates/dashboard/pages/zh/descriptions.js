@@ -55,6 +55,8 @@ export const descriptions = {
     "每秒收到超过 8,000 个客户端数据的线程，在两轮处理之间最多休眠 0.4 ms。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
   "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
     "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
+  "Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.":
+    "本节点所在可用区或机架的名称。复制会话的投票节点会从不同的可用区中选出。",
   "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a warning for each kind once a day and names a client.":
     "客户端的过时 TLS：低于 1.2 的版本、SHA-1 签名的证书、不足 2,048 位的 RSA 密钥。`allow` 每天对每类记录一次警告并指出一个客户端。",
   "Number of threads that serve clients; 0 is one for each core.": "服务客户端的线程数；0 表示每核一个。",

@@ -86,6 +86,7 @@ impl Host {
             has_quorum: group.leader.is_some() && !group.is_stuck,
             leader: group.leader.map(|leader| view.name(leader)),
             voters: view.names(&group.voters),
+            vital_rack: view.names(&group.vital_rack),
             copies: view.names(&current.collect::<Vec<_>>()),
             copies_wanted: members.min(self.voters) as u64,
             is_waiting,

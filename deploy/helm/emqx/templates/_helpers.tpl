@@ -117,6 +117,12 @@ app.kubernetes.io/instance: {{ .Release.Name }}
   valueFrom:
     fieldRef:
       fieldPath: metadata.namespace
+{{- with .Values.rackLabel }}
+- name: EMQX_NODE__RACK
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.labels['{{ . }}']
+{{- end }}
 {{- if eq $config.EMQX_CLUSTER__DISCOVERY "k8s" }}
 - name: EMQX_CLUSTER__K8S__NAMESPACE
   value: $(POD_NAMESPACE)

@@ -9,6 +9,44 @@ fn replicating(config: &mut Config) {
     config.zone.session_durability = SessionDurability::Quorum;
 }
 
+/// Restarts each node in its rack.
+fn place(nodes: &Cluster, racks: &[&'static str]) {
+    for (node, rack) in nodes.iter().zip(racks) {
+        node.configure(|config| config.rack = Some(rack));
+        node.stop();
+        node.start();
+        nodes.is_healthy();
+    }
+    nodes.wait(2_000);
+}
+
+#[test]
+fn the_loss_of_any_rack_leaves_a_quorum() {
+    let racks = ["a", "a", "a", "b", "b", "c"];
+    let nodes = quorum(6);
+    place(&nodes, &racks);
+    absent(&nodes[0], "device", "t", 1);
+    for (number, (lost, survivor)) in (1..).zip([("a", 5), ("b", 0), ("c", 3)]) {
+        assert_eq!(nodes[survivor].replica().group.vital_rack, []);
+        let of_rack = || nodes.iter().zip(racks).filter(|(_, rack)| *rack == lost).map(|(node, _)| node);
+        of_rack().for_each(Node::kill);
+        publish(&nodes[survivor], number..=number);
+        // Learners of the other racks take the vote, and give it back.
+        nodes.wait(15_000);
+        of_rack().for_each(|node| _ = node.start());
+        nodes.wait(3_000);
+    }
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+}
+
+#[test]
+fn a_rack_with_two_of_three_voters_is_named() {
+    let nodes = quorum(3);
+    place(&nodes, &["a", "b", "a"]);
+    let named = nodes[1].replica().group.vital_rack;
+    assert!(named.len() == 2 && !named.contains(&nodes[1].key()));
+}
+
 #[test]
 fn two_nodes_restart_in_turn_without_a_refusal() {
     let nodes = quorum(2);

@@ -15,6 +15,8 @@ pub struct Config {
     pub shards: u16,
     /// `mqtt.session_replicas`.
     pub voters: usize,
+    /// `node.rack`.
+    pub rack: Option<&'static str>,
     /// `mqtt.session_alone_after`.
     pub alone_after_ms: Option<u64>,
     /// `mqtt.session_move_rate`.
@@ -46,6 +48,7 @@ impl Config {
             settings: Settings { delayed: true, ..Settings::default() },
             shards: 2,
             voters: 3,
+            rack: None,
             alone_after_ms: Some(10_000),
             move_rate: Some(100 << 20),
             stop_will_delay_secs: 10,

@@ -72,6 +72,7 @@ impl World {
             seed,
             is_wanted: host.config.is_quorum(),
             voters: host.config.voters,
+            rack: host.config.rack.map(consensus::Rack::named),
             log_bytes: host.config.log_bytes,
             move_rate: host.config.move_rate,
             alone_after: host.config.alone_after_ms,
