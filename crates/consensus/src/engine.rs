@@ -18,12 +18,14 @@ use crate::{Effect, NodeKey, codec};
 pub(crate) const TICK_MS: u64 = 50;
 /// Ticks without a word after which a leader, or its quorum, counts as gone.
 const SILENT_TICKS: u64 = 20;
+const COMMITTED_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct Engine {
     pub group: GroupId,
     raw: RawNode<Log>,
-    /// The last entry that was handed out to be applied.
+    /// The last entry that is applied to its end, and the committed ones behind it.
     pub applied: u64,
+    pub committed: VecDeque<Entry>,
     /// Rounds of Raft that wait for a sync: its number, theirs, and the messages that may leave then.
     unsynced: VecDeque<(u64, u64, Vec<Message>)>,
     /// The syncs of the last write, and of the last one with a new term or vote.
@@ -60,6 +62,7 @@ impl Engine {
             group,
             raw,
             applied,
+            committed: VecDeque::new(),
             unsynced: VecDeque::new(),
             last_sync: 0,
             vote_sync: 0,
@@ -129,7 +132,7 @@ impl Engine {
     }
 
     pub fn has_work(&self) -> bool {
-        self.raw.has_ready()
+        self.raw.has_ready() || !self.committed.is_empty()
     }
 
     /// True if [`Engine::round`] would do something.
@@ -191,6 +194,12 @@ impl Engine {
             && message.term >= self.term()
             && (self.contradicts(message.log_term, message.index)
                 || message.entries.iter().any(|entry| self.contradicts(entry.term, entry.index)))
+    }
+
+    /// True if a message has entries, and too many wait to be applied already. The leader sends them again.
+    pub fn is_overrun_by(&self, message: &Message) -> bool {
+        !message.entries.is_empty()
+            && self.committed.iter().map(|entry| entry.data.len()).sum::<usize>() > COMMITTED_BYTES_MAX
     }
 
     /// Takes a message. Returns false if it shows that this replica has lost entries which it had confirmed.
@@ -261,7 +270,7 @@ impl Engine {
         if is_taken {
             *self.raw.mut_store() = Log::after(head.index, head.term, head.replicas.clone());
             self.raw.mut_store().state = self.raw.raft.hard_state();
-            self.applied = head.index;
+            (self.applied, self.committed) = (head.index, VecDeque::new());
         }
         is_taken
     }
@@ -272,8 +281,8 @@ impl Engine {
         Head { group: self.group, index, term, replicas, ledger: ledger.clone() }
     }
 
-    /// Writes and sends what Raft asks for. Returns the entries to apply before the next call; `None` if there was nothing to do.
-    pub fn round(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> Option<Vec<Entry>> {
+    /// Writes and sends what Raft asks for. Returns false if there was nothing to do.
+    pub fn round(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> bool {
         while let Some((_, round, messages)) =
             self.unsynced.pop_front_if(|(sync, ..)| journal.is_synced(*sync))
         {
@@ -284,8 +293,8 @@ impl Engine {
         if self.applied <= self.raw.raft.raft_log.persisted {
             self.raw.advance_apply_to(self.applied);
         }
-        if !self.has_work() {
-            return None;
+        if !self.raw.has_ready() {
+            return false;
         }
         let mut ready = self.raw.ready();
         if ready.must_sync() {
@@ -313,11 +322,10 @@ impl Engine {
                 ready.take_messages().into_iter().filter(|m| m.msg_type != MessageType::MsgHeartbeat),
             );
         }
-        let committed = ready.take_committed_entries();
-        self.applied = committed.last().map_or(self.applied, |entry| entry.index);
+        self.committed.extend(ready.take_committed_entries());
         self.unsynced.push_back((self.last_sync, ready.number(), later));
         self.raw.advance_append_async(ready);
-        Some(committed)
+        true
     }
 
     /// True if more entries are applied than the journal says.

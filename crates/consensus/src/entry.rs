@@ -1,6 +1,8 @@
 //! A committed entry on its way into the machine, at a start and afterwards.
 
+use std::collections::VecDeque;
 use std::iter::from_fn;
+use std::ops::Range;
 
 use raft::eraftpb::Entry;
 
@@ -30,15 +32,40 @@ pub(crate) struct Process {
     pub term: u64,
 }
 
+/// The rest of an entry that the machine has begun. The ledger has all of it already.
+pub(crate) struct Progress {
+    position: Position,
+    steps: VecDeque<Step>,
+    /// The number of the last proposal of this process so far.
+    pub confirmed: Option<u64>,
+}
+
+enum Step {
+    Lose(NodeKey),
+    /// `own` is its number, if it is from this process.
+    Apply {
+        node: NodeKey,
+        seen: u64,
+        bytes: Range<usize>,
+        own: Option<u64>,
+    },
+}
+
 impl<M: Machine> Applier<'_, M> {
-    /// Returns the number of the last proposal of this process in the entry.
-    pub fn apply(self, entry: &Entry) -> Option<u64> {
-        let Applier { machine, ledger, log, journal, out, own } = self;
-        // The first entry of a leader is empty.
+    /// Applies a whole entry, and returns [`Progress::confirmed`]. The machine must have no limit.
+    pub fn apply(mut self, entry: &Entry) -> Option<u64> {
+        let mut progress = self.begin(entry)?;
+        assert!(self.resume(entry, &mut progress), "a machine without a limit does not pause");
+        progress.confirmed
+    }
+
+    /// `None` for the first entry of a leader, which is empty.
+    pub fn begin(&mut self, entry: &Entry) -> Option<Progress> {
+        let Applier { machine, ledger, log, journal, own, .. } = self;
         let (EntryHead { time, lost, forgotten }, proposals) = parse(entry)?;
-        let (mut proposals, mut confirmed) = (proposals.peekable(), None);
+        let (mut proposals, mut steps) = (proposals.peekable(), VecDeque::new());
         ledger.time = LogTime { time: time.time.max(ledger.time.time), ..time };
-        let mut position = Position {
+        let position = Position {
             index: entry.index,
             time: ledger.time.time,
             unix: ledger.time.unix,
@@ -51,23 +78,45 @@ impl<M: Machine> Applier<'_, M> {
             log.archive.withheld = entry.index;
         }
         machine.begin(position);
-        let whole = Written { bytes: &entry.data, address: log.location(entry.index).data };
         for Proposal { node, run, number, seen, bytes: Raw(bytes) } in proposals.filter(|p| ledger.admit(p)) {
-            if number == 1 {
-                machine.lose(node, position);
-            }
-            if own.is_some_and(|own| (own.node, own.run) == (node, run)) {
-                (position.own, confirmed) = (Some(node), Some(number));
-            }
-            machine.apply(node, seen, Written { bytes, address: whole.address_of(bytes) }, position);
+            steps.extend((number == 1).then_some(Step::Lose(node)));
+            let start = Written { bytes: &entry.data, address: 0 }.address_of(bytes) as usize;
+            let own = own.filter(|own| (own.node, own.run) == (node, run)).map(|_| number);
+            steps.push_back(Step::Apply { node, seen, bytes: start..start + bytes.len(), own });
         }
         for node in lost.iter().chain(&forgotten) {
             ledger.origins.entry(*node).and_modify(|origin| origin.is_lost = true);
-            machine.lose(*node, position);
+            steps.push_back(Step::Lose(*node));
         }
         ledger.origins.retain(|node, _| !forgotten.contains(node));
-        journal.append_blobs(machine.finish(position), out);
-        confirmed
+        Some(Progress { position, steps, confirmed: None })
+    }
+
+    /// Returns false if the budget of the machine has ended before the entry.
+    pub fn resume(&mut self, entry: &Entry, Progress { position, steps, confirmed }: &mut Progress) -> bool {
+        let Applier { machine, log, journal, out, .. } = self;
+        let data = log.location(entry.index).data;
+        position.new_blobs = journal.next_blob();
+        while let Some(step) = steps.front() {
+            let is_done = match step {
+                Step::Lose(node) => machine.lose(*node, *position),
+                Step::Apply { node, seen, bytes, own } => {
+                    if own.is_some() {
+                        (position.own, *confirmed) = (Some(*node), *own);
+                    }
+                    let proposal =
+                        Written { bytes: &entry.data[bytes.clone()], address: data + bytes.start as u64 };
+                    machine.apply(*node, *seen, proposal, *position)
+                }
+            };
+            steps.pop_front_if(|_| is_done);
+            if !steps.is_empty() && !machine.has_budget() {
+                journal.append_blobs(machine.pause(), out);
+                return false;
+            }
+        }
+        journal.append_blobs(machine.finish(*position), out);
+        true
     }
 }
 

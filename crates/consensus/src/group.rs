@@ -22,6 +22,7 @@ use crate::capacity::Capacity;
 use crate::clock::Clock;
 use crate::codec::{self, Raw};
 use crate::engine::{Engine, TICK_MS};
+use crate::entry::Progress;
 use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
 use crate::id::{Dice, GroupId, Rack, ReplicaId};
 use crate::journal::Journal;
@@ -59,6 +60,8 @@ pub struct Setup {
     pub rack: Option<Rack>,
     /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
     pub log_bytes: u64,
+    /// The work of the machine in one turn, in steps of its own. A larger entry takes several turns.
+    pub slice: u64,
     /// Bytes a second that a leader sends from its disk.
     pub move_rate: Option<u64>,
     /// Milliseconds after which one of two nodes goes on without the other.
@@ -78,6 +81,8 @@ pub struct Group<M: Machine, T> {
     /// `None` until the group is founded here, or a snapshot has come.
     engine: Option<Engine>,
     machine: M,
+    /// `Some` while the machine is in the middle of an entry.
+    progress: Option<Progress>,
     ledger: Ledger,
     clock: Clock,
     journal: Journal,
@@ -129,6 +134,7 @@ impl<M: Machine, T> Group<M, T> {
             dice,
             engine: None,
             machine,
+            progress: None,
             ledger: Ledger::default(),
             clock: Clock::default(),
             lineage: Lineage::default(),
@@ -302,7 +308,11 @@ impl<M: Machine, T> Group<M, T> {
         let has_capacity =
             engine.is_leader() || !(self.journal.is_stuck(now.at) || self.checkpoints.is_required());
         // The status of the sender may show that this replica must not vote.
-        if !is_addressed || !has_capacity || self.peers.last_status(from).is_none() {
+        if !is_addressed
+            || !has_capacity
+            || engine.is_overrun_by(&message)
+            || self.peers.last_status(from).is_none()
+        {
             return;
         }
         if engine.is_contradicted_by(&message) {
@@ -326,6 +336,7 @@ impl<M: Machine, T> Group<M, T> {
             self.tick(now);
         }
         self.send_archived(now);
+        self.machine.set_budget(self.setup.slice);
         for _ in 0..ROUNDS_MAX {
             let has_worked = self.round(now);
             self.note_role();

@@ -18,7 +18,7 @@ pub struct Position {
     pub is_author: bool,
     /// The version of the rules by which all replicas apply this entry, see [`crate::Setup::rules`].
     pub rules: u8,
-    /// The address that the bytes of [`Machine::finish`] get.
+    /// The address that the bytes of [`Machine::pause`] or [`Machine::finish`] get.
     pub new_blobs: u64,
 }
 
@@ -64,10 +64,16 @@ pub trait Machine {
 
     /// Begins an entry, whose rules may differ from those of the last one.
     fn begin(&mut self, position: Position);
-    /// Applies a proposal. `seen`: the last entry that its node had applied when it was made.
-    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position);
-    /// The process of a node has ended, or the leader does not hear it.
-    fn lose(&mut self, node: NodeKey, position: Position);
+    /// Applies a proposal. `seen`: the last entry that its node had applied when it was made. Returns false if the budget has ended
+    /// first. The same call then follows, and no image is taken before.
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) -> bool;
+    /// The process of a node has ended, or the leader does not hear it. The result is that of [`Machine::apply`].
+    fn lose(&mut self, node: NodeKey, position: Position) -> bool;
+    /// Limits the work of the next calls, see [`crate::Setup::slice`]. There is no limit at first, and none changes the resulting state.
+    fn set_budget(&mut self, steps: u64);
+    fn has_budget(&self) -> bool;
+    /// Interrupts an entry. Returns the bytes that [`Machine::finish`] would have so far.
+    fn pause(&mut self) -> Vec<u8>;
     /// Ends an entry, and does what is due. Returns the bytes of the new blobs that are not part of the entry.
     fn finish(&mut self, position: Position) -> Vec<u8>;
     /// The time of the log at which the machine needs an entry.

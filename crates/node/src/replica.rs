@@ -169,6 +169,7 @@ impl Host {
                 voters,
                 rack: self.rack,
                 log_bytes: LOG_BYTES,
+                slice: Sessions::SLICE,
                 move_rate: self.move_rate,
                 alone_after: self.alone_after.map(|time| time.as_millis() as u64),
                 rules: Sessions::RULES,

@@ -32,6 +32,8 @@ pub struct Replication {
     pub memory_max: Option<u64>,
     /// The time that it takes to add or remove one item of a queue, or one session.
     pub item_micros: u64,
+    /// See [`Setup::slice`].
+    pub slice: u64,
 }
 
 impl Replication {
@@ -184,6 +186,7 @@ impl Replicated {
                     .map(Rack::named),
                 // Short logs make many checkpoints and snapshots.
                 log_bytes: [2_000, 20_000, 1 << 20][(seed >> 8) as usize % 3],
+                slice: self.settings.slice,
                 move_rate: Some(50_000).filter(|_| seed.is_multiple_of(3)),
                 alone_after: self.settings.alone_after,
                 rules: self.settings.rules,

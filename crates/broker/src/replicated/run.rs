@@ -42,6 +42,16 @@ impl<'a> Requests<'a> {
         Requests { whole, last: &[], rest: whole.bytes }
     }
 
+    /// Begins behind so many bytes.
+    pub fn behind(whole: Written<'a>, offset: usize) -> Requests<'a> {
+        Requests { rest: &whole.bytes[offset..], ..Requests::new(whole) }
+    }
+
+    /// The bytes that are taken.
+    pub fn offset(&self) -> usize {
+        self.whole.bytes.len() - self.rest.len()
+    }
+
     /// The next request. A malformed one ends the proposal.
     pub fn take(&mut self) -> Option<Request<'a>> {
         let before = self.rest;

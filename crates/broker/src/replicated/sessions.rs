@@ -37,6 +37,8 @@ use queues::{Fill, Loans};
 
 /// Sessions whose will or end one entry brings about. The others follow in the next ones.
 const DUE_MAX: usize = 1_000;
+/// The steps that the change of a session takes, see [`Sessions::SLICE`].
+const UPDATE_STEPS: u64 = 8;
 /// Bytes of a queued message in memory and in an image, and of a subscription beside its filter, roughly.
 const ITEM_BYTES: u64 = 20;
 const SUBSCRIPTION_BYTES: u64 = 4;
@@ -105,11 +107,18 @@ pub struct Sessions {
     new_blobs: Vec<u8>,
     /// Empty between requests.
     targets: Vec<Target>,
+    /// The steps that are left in this turn.
+    budget: u64,
+    /// While a proposal is interrupted: its bytes that are done, and the rest of the next request.
+    applied_bytes: usize,
+    fan_out: Option<messages::FanOut>,
 }
 
 impl Sessions {
     /// The latest version of the rules, for [`consensus::Setup::rules`].
     pub const RULES: u8 = FORMAT_2_RULES;
+    /// For [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one queue.
+    pub const SLICE: u64 = 8_192;
 
     /// No sessions, on a node with so many shards. `seed` decides how client ids and filters are hashed.
     pub fn new(shards: usize, seed: u64) -> Sessions {
@@ -141,6 +150,9 @@ impl Sessions {
             slots_after_gap: None,
             new_blobs: Vec::new(),
             targets: Vec::new(),
+            budget: u64::MAX,
+            applied_bytes: 0,
+            fan_out: None,
         }
     }
 
@@ -171,8 +183,18 @@ impl Sessions {
         self.notices.iter_mut().for_each(|notices| notices.push(notice()));
     }
 
-    /// Applies a request, and takes its run from `others`.
-    fn request<'a>(&mut self, from: NodeKey, seen: u64, request: Request<'a>, others: &mut Requests<'a>) {
+    fn spend(&mut self, steps: u64) {
+        self.budget = self.budget.saturating_sub(steps);
+    }
+
+    /// Applies a request, and takes its run from `others`. Returns false if the budget has ended first.
+    fn request<'a>(
+        &mut self,
+        from: NodeKey,
+        seen: u64,
+        request: Request<'a>,
+        others: &mut Requests<'a>,
+    ) -> bool {
         match request {
             Request::Publish { by, frame } => match Extension::parse(frame.0) {
                 Some(extension) => self.extension(from, extension, others),
@@ -203,14 +225,20 @@ impl Sessions {
                     self.end(slot);
                 }
             }
-            Request::Reset => self.displace_all(from),
+            Request::Reset => return self.displace_all(from),
         }
+        self.fan_out.is_none()
     }
 
-    fn displace_all(&mut self, node: NodeKey) {
+    /// Returns false if the budget has ended first.
+    fn displace_all(&mut self, node: NodeKey) -> bool {
         while let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() {
             self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
+            if !self.has_budget() {
+                return false;
+            }
         }
+        true
     }
 
     /// The slot of a connection's session, if it still has that.
@@ -292,6 +320,7 @@ impl Sessions {
         }
         self.session_bytes -= session.subscriptions.iter().map(bytes_of).sum::<u64>();
         self.work.freed += 2 * session.bytes();
+        self.spend(UPDATE_STEPS);
         session
     }
 
@@ -306,6 +335,7 @@ impl Sessions {
             self.filters.change(Some((was, subscription)), Some((is, subscription)));
         }
         self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
+        self.spend(UPDATE_STEPS);
         self.list(slot);
         result
     }
@@ -361,20 +391,44 @@ impl Machine for Sessions {
         }
     }
 
-    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) {
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) -> bool {
         self.at = position;
         self.delayed.lost.remove(&from);
-        let mut requests = Requests::new(proposal);
+        let mut requests = Requests::behind(proposal, self.applied_bytes);
         while let Some(request) = requests.take() {
-            self.request(from, seen, request, &mut requests);
+            if !self.request(from, seen, request, &mut requests) {
+                return false;
+            }
+            self.spend(1);
+            self.applied_bytes = requests.offset();
+            if !self.has_budget() && self.applied_bytes < proposal.bytes.len() {
+                return false;
+            }
         }
+        self.applied_bytes = 0;
+        true
     }
 
-    fn lose(&mut self, node: NodeKey, position: Position) {
+    fn lose(&mut self, node: NodeKey, position: Position) -> bool {
         self.at = position;
-        self.displace_all(node);
-        self.orphan_wills(node);
-        self.delayed.lose(node, position.unix);
+        let is_done = self.displace_all(node);
+        if is_done {
+            self.orphan_wills(node);
+            self.delayed.lose(node, position.unix);
+        }
+        is_done
+    }
+
+    fn set_budget(&mut self, steps: u64) {
+        self.budget = steps;
+    }
+
+    fn has_budget(&self) -> bool {
+        self.budget > 0
+    }
+
+    fn pause(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.new_blobs)
     }
 
     fn finish(&mut self, position: Position) -> Vec<u8> {

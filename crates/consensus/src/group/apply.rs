@@ -1,4 +1,4 @@
-//! Committed entries are applied to the machine.
+//! Committed entries are applied to the machine, a slice in each turn. Heartbeats and statuses leave in between.
 
 use raft::eraftpb::{Entry, EntryType};
 
@@ -11,48 +11,81 @@ use crate::{Machine, Now, Setup, codec};
 const SPANS: u64 = 32;
 
 impl<M: Machine, T> Group<M, T> {
-    /// Runs one round of Raft. Returns false if there was nothing to do.
+    /// Runs one round of Raft. Returns false if it had nothing to do.
     pub(super) fn round(&mut self, now: Now) -> bool {
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else {
             return false;
         };
-        let Some(committed) = engine.round(&mut self.journal, now.at, &mut self.out) else { return false };
-        let applied = engine.applied;
-        engine.log_mut().archive_up_to(applied, self.setup.log_bytes / SPANS);
-        for entry in &committed {
-            self.unfit_snapshot = None;
-            if entry.entry_type == EntryType::EntryNormal {
-                self.apply(entry, now);
-            } else if let (Some(engine), Some(change)) = (&mut self.engine, codec::decode(&entry.context)) {
-                engine.apply_change(change);
-                self.checkpoints.is_wanted = true;
-            }
+        let has_worked = engine.round(&mut self.journal, now.at, &mut self.out);
+        if self.progress.is_some() && self.machine.has_budget() {
+            self.apply_next(now);
+            // A checkpoint or snapshot can begin only if a turn ends between two entries.
+            self.machine.set_budget(0);
         }
-        true
+        while self.machine.has_budget() && self.apply_next(now) {}
+        has_worked
+    }
+
+    /// Applies the rest of an entry that is begun. That has to precede each replacement of the engine or the state.
+    pub(super) fn finish_entry(&mut self, now: Now) {
+        self.machine.set_budget(u64::MAX);
+        if self.progress.is_some() {
+            self.apply_next(now);
+        }
     }
 
     /// Applies the rest of a log that ends here. Each of its entries may have been committed.
     pub(super) fn apply_rest(&mut self, now: Now) {
+        self.finish_entry(now);
         let rest = self.engine.iter().flat_map(|engine| engine.log().since(engine.applied));
         let rest: Vec<Entry> =
             rest.filter(|entry| entry.entry_type == EntryType::EntryNormal).cloned().collect();
-        rest.iter().for_each(|entry| self.apply(entry, now));
+        rest.iter().for_each(|entry| _ = self.apply(entry, now));
     }
 
-    fn apply(&mut self, entry: &Entry, now: Now) {
-        let Some(engine) = self.engine.as_mut().filter(|_| !entry.data.is_empty()) else { return };
+    /// Returns true if it has brought an entry to its end.
+    fn apply_next(&mut self, now: Now) -> bool {
+        let Some(entry) = self.engine.as_ref().and_then(|engine| engine.committed.front()).cloned() else {
+            return false;
+        };
+        self.unfit_snapshot = None;
+        let is_normal = entry.entry_type == EntryType::EntryNormal;
+        let is_done = !is_normal || self.apply(&entry, now);
+        let Some(engine) = self.engine.as_mut().filter(|_| is_done) else { return false };
+        engine.committed.pop_front();
+        engine.applied = entry.index;
+        engine.log_mut().archive_up_to(entry.index, self.setup.log_bytes / SPANS);
+        if let Some(change) = codec::decode(&entry.context).filter(|_| !is_normal) {
+            engine.apply_change(change);
+            self.checkpoints.is_wanted = true;
+        }
+        true
+    }
+
+    /// Begins an entry, or goes on with it. Returns false if a rest is left.
+    fn apply(&mut self, entry: &Entry, now: Now) -> bool {
+        let Some(engine) = &mut self.engine else { return true };
         let Setup { node, run, .. } = self.setup;
         let own = Some(Process { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
         let (machine, ledger, journal, out) =
             (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
-        if let Some(number) =
-            (Applier { machine, ledger, log: engine.log_mut(), journal, out, own }).apply(entry)
-        {
-            self.proposals.confirm(number, now.at);
-        }
+        let mut applier = Applier { machine, ledger, log: engine.log_mut(), journal, out, own };
+        let earlier = self.progress.take();
+        let is_new = earlier.is_none();
+        let Some(mut progress) = earlier.or_else(|| applier.begin(entry)) else { return true };
+        let is_done = applier.resume(entry, &mut progress);
         let time = self.ledger.time.time;
-        if (entry.term != self.own_term && entry.index > self.clock.index) || time > self.clock.read(now) {
+        if is_new
+            && ((entry.term != self.own_term && entry.index > self.clock.index)
+                || time > self.clock.read(now))
+        {
             self.clock = Clock::new(entry.index, time, now);
         }
+        match progress.confirmed {
+            _ if !is_done => self.progress = Some(progress),
+            Some(number) => self.proposals.confirm(number, now.at),
+            None => {}
+        }
+        is_done
     }
 }

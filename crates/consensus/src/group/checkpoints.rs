@@ -133,7 +133,10 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn begin_checkpoint(&mut self, now: Now) -> Option<Checkpoint> {
-        let engine = self.engine.as_ref().filter(|_| now.at >= self.checkpoints.retry_at)?;
+        let engine = self
+            .engine
+            .as_ref()
+            .filter(|_| now.at >= self.checkpoints.retry_at && self.progress.is_none())?;
         let until = self.checkpoints.waits_until.take().unwrap_or(now.at + WAIT_MS);
         if !self.checkpoints.is_required() {
             self.is_checkpoint_due(now).then_some(())?;

@@ -41,6 +41,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// The replica has lost records. The rest of its log is still true, but its votes and confirmations must not count any more.
     pub(super) fn give_up_id(&mut self, why: Event, now: Now) {
+        self.finish_entry(now);
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
         (self.leadership, self.was_only_copy) = (None, false);

@@ -34,6 +34,9 @@ pub(super) struct Incoming<L> {
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn receive_part(&mut self, from: NodeKey, index: u64, number: u64, part: Part<'_>, now: Now) {
+        if !matches!(part, Part::Piece(_) | Part::Extents(_)) {
+            self.finish_entry(now);
+        }
         let is_next =
             |it: &mut Incoming<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
         let incoming = match (part, self.incoming.take_if(is_next)) {

@@ -108,7 +108,7 @@ impl<M: Machine, T> Group<M, T> {
             let (replica, node) = (status.replica, status.replica.node());
             let is_stranger = status.group < Some(engine.group) && engine.matched(replica) == 0;
             let is_needed = (is_stranger || engine.is_past(replica)) && status.rules >= self.machine.rules();
-            if !is_needed || engine.log().replicas.all().all(|id| id != replica) {
+            if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
                 continue;
             }
             leadership.snapshots.entry(node).or_insert_with(|| {

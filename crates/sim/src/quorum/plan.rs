@@ -21,6 +21,7 @@ pub(super) const SKEW: u64 = 300_000;
 /// Absent sessions in a run with a crowd. Each stands for thousands, so an item takes milliseconds there.
 const CROWD: usize = 40;
 const CROWD_ITEM_MICROS: u64 = 2_500;
+const CROWD_SLICE: u64 = 8;
 const CROWD_MEMORY_BYTES: u64 = 50_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +115,8 @@ impl Plan {
             buffer_bytes_max: has_sink.then_some(if seed.is_multiple_of(3) { 4_000 } else { u64::MAX }),
             memory_max: (has_crowd && rng.random()).then_some(CROWD_MEMORY_BYTES),
             item_micros: if has_crowd { CROWD_ITEM_MICROS } else { 1 },
+            // Short slices interrupt most entries.
+            slice: if has_crowd { CROWD_SLICE } else { [Sessions::SLICE, 24][seed as usize % 2] },
         };
         let any = FAULTS[rng.random_range(0..FAULTS.len())];
         let (faults, is_focused) = match rng.random_range(0..12) {

@@ -3,7 +3,7 @@
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{NodeKey, Written};
+use consensus::{Machine, NodeKey, Written};
 use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef};
 use smallvec::SmallVec;
@@ -31,6 +31,15 @@ struct Publication<'a> {
     view: &'a MessageRef<'a>,
     /// The last entry that the publisher's node had seen.
     seen: u64,
+}
+
+/// The way of a [`Publication`] into the queues of its subscribers. It goes through all of them for each chunk of its messages.
+pub(super) struct FanOut {
+    targets: Vec<Target>,
+    chunk_len: usize,
+    /// The next chunk and target.
+    chunk: usize,
+    target: usize,
 }
 
 impl Sessions {
@@ -68,7 +77,12 @@ impl Sessions {
                 .map(|bytes| Arrival::new(proposal.address_of(bytes), bytes, &encoded)),
         );
         if matches!(frame.head.reach, Reach::Everyone) {
-            self.queue_plain(Publication { messages: &messages, view: encoded.message(), seen });
+            let earlier = self.fan_out.take();
+            self.fan_out =
+                self.queue_plain(Publication { messages: &messages, view: encoded.message(), seen }, earlier);
+            if self.fan_out.is_some() {
+                return;
+            }
         }
         for (name, filter, pick) in frame.picks() {
             self.queue_shared(&shared_key(name, filter), pick, frame.head.reach, &messages[0]);
@@ -98,7 +112,11 @@ impl Sessions {
         let arrival =
             [Arrival::new(self.at.new_blobs + self.new_blobs.len() as u64, message.as_bytes(), &encoded)];
         self.new_blobs.extend_from_slice(message.as_bytes());
-        self.queue_plain(Publication { messages: &arrival, view: encoded.message(), seen: u64::MAX });
+        let publication = Publication { messages: &arrival, view: encoded.message(), seen: u64::MAX };
+        let mut rest = self.queue_plain(publication, None);
+        while rest.is_some() {
+            rest = self.queue_plain(publication, rest);
+        }
         let matches = |key: &&Arc<str>| {
             shared(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
         };
@@ -133,16 +151,29 @@ impl Sessions {
         }
     }
 
-    fn queue_plain(&mut self, publication: Publication<'_>) {
-        let mut targets = std::mem::take(&mut self.targets);
-        let filters = self.filters.matches(publication.view.topic, &mut targets);
-        self.work.effort += (16 * targets.len() * publication.messages.len()) as u64;
-        // A session with several filters gets all copies of a message before the next one.
-        for messages in publication.messages.chunks(if filters > 1 { 1 } else { RUN_MAX }) {
-            targets.iter().for_each(|target| self.queue(*target, Publication { messages, ..publication }));
+    /// Begins a fan-out, or goes on with it. Returns its rest if the budget has ended first.
+    fn queue_plain(&mut self, publication: Publication<'_>, earlier: Option<FanOut>) -> Option<FanOut> {
+        let mut own = earlier.unwrap_or_else(|| {
+            let mut targets = std::mem::take(&mut self.targets);
+            let filters = self.filters.matches(publication.view.topic, &mut targets);
+            self.work.effort += (16 * targets.len() * publication.messages.len()) as u64;
+            // A session with several filters gets all copies of a message before the next one.
+            FanOut { targets, chunk_len: if filters > 1 { 1 } else { RUN_MAX }, chunk: 0, target: 0 }
+        });
+        for messages in publication.messages.chunks(own.chunk_len).skip(own.chunk) {
+            while let Some(target) = own.targets.get(own.target) {
+                self.queue(*target, Publication { messages, ..publication });
+                self.spend(messages.len() as u64);
+                own.target += 1;
+                if !self.has_budget() && own.target < own.targets.len() {
+                    return Some(own);
+                }
+            }
+            (own.chunk, own.target) = (own.chunk + 1, 0);
         }
-        targets.clear();
-        self.targets = targets;
+        own.targets.clear();
+        self.targets = own.targets;
+        None
     }
 
     fn queue(&mut self, target: Target, Publication { messages, view, seen }: Publication<'_>) {

@@ -153,7 +153,7 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 let position = Position { index, time, unix: time, own, is_author: false, rules, new_blobs };
                 sessions.begin(position);
                 sessions.apply(from, index - 1, proposal, position);
-                lost.into_iter().for_each(|node| sessions.lose(*node, position));
+                lost.into_iter().for_each(|node| _ = sessions.lose(*node, position));
                 journal.extend(sessions.finish(position));
             }
             let state =
@@ -173,13 +173,17 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
     }
 }
 
-/// Applies an entry, and writes it to a journal.
+/// Applies an entry, and writes it to a journal. A replica that did not write it takes it in the shortest slices.
 fn apply(sessions: &mut Sessions, journal: &mut Vec<u8>, seen: u64, bytes: &[u8], position: Position) {
     let proposal = Written { bytes, address: journal.len() as u64 };
     journal.extend_from_slice(bytes);
-    let position = Position { new_blobs: journal.len() as u64, ..position };
+    let mut position = Position { new_blobs: journal.len() as u64, ..position };
     sessions.begin(position);
-    sessions.apply(NodeKey::of([1; 16]), seen, proposal, position);
+    sessions.set_budget(if position.is_author { u64::MAX } else { 0 });
+    while !sessions.apply(NodeKey::of([1; 16]), seen, proposal, position) {
+        journal.extend(sessions.pause());
+        position.new_blobs = journal.len() as u64;
+    }
     journal.extend(sessions.finish(position));
 }
 

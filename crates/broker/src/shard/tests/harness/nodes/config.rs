@@ -25,6 +25,8 @@ pub struct Config {
     pub stop_will_delay_secs: u32,
     /// See [`consensus::Setup::log_bytes`]. A small value brings checkpoints and snapshots after few messages.
     pub log_bytes: u64,
+    /// See [`consensus::Setup::slice`]. A slice takes a millisecond here.
+    pub slice: u64,
     /// Decides elections and random strategies. The variable `SEED` sets it, and a story has to hold for any value.
     pub seed: u64,
 }
@@ -53,6 +55,7 @@ impl Config {
             move_rate: Some(100 << 20),
             stop_will_delay_secs: 10,
             log_bytes: 32 << 20,
+            slice: crate::replicated::Sessions::SLICE,
             seed: std::env::var("SEED").map_or(0, |seed| seed.parse::<u64>().expect("a number") << 20),
         }
     }

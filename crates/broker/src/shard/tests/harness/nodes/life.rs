@@ -74,6 +74,7 @@ impl World {
             voters: host.config.voters,
             rack: host.config.rack.map(consensus::Rack::named),
             log_bytes: host.config.log_bytes,
+            slice: host.config.slice,
             move_rate: host.config.move_rate,
             alone_after: host.config.alone_after_ms,
             rules: Sessions::RULES,
