@@ -3,7 +3,7 @@
 # Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-story 3
+story 3 zone.external.mqueue_overflow=refuse
 install_nodes s1 s2 s3
 for h in s1 s2 s3; do mount -t tmpfs -o size=64m none "$DIR/$h/data" || skip "no file system can be mounted here"; done
 form_cluster s1 s2 s3

@@ -3,7 +3,7 @@
 # Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-story 3 node.max_memory=100MB
+story 3 node.max_memory=100MB zone.external.mqueue_overflow=refuse
 cluster s1 s2 s3
 begin_traffic
 

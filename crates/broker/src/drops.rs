@@ -66,6 +66,8 @@ reasons! {
     // The client is the subscriber.
     QueueFull [delivery_dropped, delivery_dropped_queue_full] = "messages_dropped/queue_full",
         "dropped, as the queue of a subscriber is full (max_mqueue_len, max_mqueue_bytes)";
+    Shortened [delivery_dropped, delivery_dropped_queue_full] = "messages_dropped/shortage",
+        "dropped from the largest queues, as the disk or the memory for replicated sessions is nearly full";
     SlowReader [delivery_dropped, delivery_dropped_qos0] = "messages_dropped/slow_reader",
         "of QoS 0 dropped, as a subscriber reads too slowly";
     TooLarge [delivery_dropped, delivery_dropped_too_large] = "messages_dropped/too_large",

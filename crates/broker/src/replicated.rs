@@ -9,10 +9,12 @@
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
+//! | `admission`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
 //! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
 
+pub(crate) mod admission;
 mod backlog;
 mod buffer_query;
 mod buffers;
@@ -32,12 +34,14 @@ mod paged;
 mod patrol;
 pub(crate) mod queue;
 pub(crate) mod records;
+mod relief;
 mod replica;
 pub(crate) mod request;
 mod route_feed;
 mod run;
 mod session;
 mod sessions;
+mod shortage;
 mod standing;
 mod table;
 mod walk;

@@ -7,8 +7,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 /// Bytes for each bit of a [`Chunk`], and for a whole one.
-const GRAIN: u64 = 256;
-const CHUNK: u64 = GRAIN * 256;
+const GRAIN: u64 = 32;
+const WORDS: usize = 32;
+const CHUNK: u64 = GRAIN * 64 * WORDS as u64;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Blob {
@@ -55,7 +56,7 @@ pub struct Draft {
     pub finish: Box<dyn FnOnce(Contents) -> Vec<u8> + Send>,
 }
 
-/// The parts of the journal that an image needs. It takes about a byte for each kilobyte, however many queues share a blob.
+/// The parts of the journal that an image needs. It takes about four bytes for each kilobyte, however many queues share a blob.
 #[derive(Default)]
 pub struct Live {
     chunks: BTreeMap<u64, Chunk>,
@@ -66,7 +67,7 @@ pub struct Live {
 /// The blobs that begin in one part of the journal.
 #[derive(Default)]
 struct Chunk {
-    grains: [u64; 4],
+    grains: [u64; WORDS],
     /// The end of the last one, which may be in a later chunk.
     end: u64,
 }
@@ -81,8 +82,11 @@ impl Live {
             return listed.push(*blob);
         }
         let (chunk, offset) = (self.chunks.entry(blob.address / CHUNK).or_default(), blob.address % CHUNK);
-        for grain in offset / GRAIN..(offset + u64::from(blob.len)).min(CHUNK).div_ceil(GRAIN) {
-            chunk.grains[grain as usize / 64] |= 1 << (grain % 64);
+        let (mut grain, end) = (offset / GRAIN, (offset + u64::from(blob.len)).min(CHUNK).div_ceil(GRAIN));
+        while grain < end {
+            let count = (end - grain).min(64 - grain % 64);
+            chunk.grains[grain as usize / 64] |= u64::MAX >> (64 - count) << (grain % 64);
+            grain += count;
         }
         chunk.end = chunk.end.max(blob.range().end);
     }
@@ -92,11 +96,19 @@ impl Live {
         let mut extents: Vec<Range<u64>> = Vec::new();
         for (number, chunk) in &self.chunks {
             let first = extents.len();
-            for grain in (0..CHUNK / GRAIN).filter(|n| chunk.grains[*n as usize / 64] >> (n % 64) & 1 == 1) {
-                let start = number * CHUNK + grain * GRAIN;
-                match extents[first..].last_mut() {
-                    Some(last) if last.end == start => last.end += GRAIN,
-                    _ => extents.push(start..start + GRAIN),
+            for (mut word, address) in
+                chunk.grains.into_iter().zip((number * CHUNK..).step_by(64 * GRAIN as usize))
+            {
+                while word != 0 {
+                    let (gap, count) =
+                        (word.trailing_zeros(), (word >> word.trailing_zeros()).trailing_ones());
+                    let (start, end) =
+                        (address + u64::from(gap) * GRAIN, address + u64::from(gap + count) * GRAIN);
+                    match extents[first..].last_mut() {
+                        Some(last) if last.end == start => last.end = end,
+                        _ => extents.push(start..end),
+                    }
+                    word &= u64::MAX.unbounded_shl(gap + count);
                 }
             }
             if let Some(last) = extents[first..].last_mut() {

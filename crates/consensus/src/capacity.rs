@@ -6,6 +6,7 @@ use crate::NodeKey;
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
     pub disk_free: u64,
+    pub disk_size: u64,
     /// Bytes of all files of the journal.
     pub journal_bytes: u64,
     /// The last write has not failed.
@@ -14,21 +15,25 @@ pub struct Capacity {
     pub disk_reserve: u64,
     /// While memory is short: the [`crate::Size::backlog`] from which the machine counts as the cause.
     pub backlog_max: Option<u64>,
+    /// Bytes that the state may grow before the node has to refuse clients. Memory is short before they are used up.
+    pub memory_free: u64,
 }
 
 impl Default for Capacity {
     fn default() -> Capacity {
         Capacity {
             disk_free: u64::MAX,
+            disk_size: u64::MAX,
             journal_bytes: 0,
             is_writable: true,
             disk_reserve: 0,
             backlog_max: None,
+            memory_free: u64::MAX,
         }
     }
 }
 
-/// The reason why the state must not grow, with the node that lacks the capacity.
+/// The reason why the largest parts of the state must not grow, with the node that lacks the capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     Disk(NodeKey),

@@ -98,6 +98,15 @@ pub(crate) struct Status {
     pub sync_ms: Option<u64>,
     #[serde(deserialize_with = "codec::or_default")]
     pub rack: Option<Rack>,
+    /// See [`crate::Capacity::memory_free`].
+    #[serde(deserialize_with = "codec::or_default")]
+    pub memory_free: Option<u64>,
+    /// It can take some more although it lacks disk or memory.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub has_reserve: bool,
+    /// See [`crate::Group::excess`].
+    #[serde(deserialize_with = "codec::or_default")]
+    pub has_too_many_blobs: bool,
 }
 
 /// The part of a status that is about its receiver.

@@ -194,6 +194,10 @@ impl<M: Machine, T> Group<M, T> {
         (recovery, self.out)
     }
 
+    pub fn slice(&self) -> u64 {
+        self.setup.slice
+    }
+
     pub fn machine(&self) -> &M {
         &self.machine
     }
@@ -418,14 +422,17 @@ impl<M: Machine, T> Group<M, T> {
             regard: None,
             sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
             rack: self.setup.rack,
+            memory_free: Some(self.capacity.memory_free),
+            has_reserve: self.has_reserve(),
+            has_too_many_blobs: self.has_too_many_blobs(),
         };
         let is_known = |(told, at): (Status, u64)| {
             // The steps of a stop wait for statuses.
             let is_awaited =
                 || self.is_stopping || self.peers.statuses(now.at).any(|status| status.is_stopping);
             let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
-            let Status { last, applied, sync_ms, .. } = status;
-            Status { last, applied, sync_ms, ..told } == status && is_recent
+            let Status { last, applied, sync_ms, memory_free, .. } = status;
+            Status { last, applied, sync_ms, memory_free, ..told } == status && is_recent
         };
         if !self.told.is_some_and(is_known) {
             self.told = Some((status, now.at));

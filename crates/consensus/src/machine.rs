@@ -30,6 +30,8 @@ pub struct Size {
     pub blobs: u64,
     /// The memory that becomes free by itself if nothing is added.
     pub backlog: u64,
+    /// All its memory.
+    pub memory: u64,
 }
 
 /// The reasons for a checkpoint beside the length of the log.
@@ -39,13 +41,19 @@ pub struct Work {
     pub freed: u64,
     /// Work that a start would have to repeat, like so many bytes of log.
     pub effort: u64,
+    /// The last release would not repeat some of it.
+    pub has_new_rules: bool,
 }
 
 impl std::ops::Add for Work {
     type Output = Work;
 
     fn add(self, other: Work) -> Work {
-        Work { freed: self.freed + other.freed, effort: self.effort + other.effort }
+        Work {
+            freed: self.freed + other.freed,
+            effort: self.effort + other.effort,
+            has_new_rules: self.has_new_rules || other.has_new_rules,
+        }
     }
 }
 

@@ -22,7 +22,7 @@ const STEPS: [(Pressure, u64); 4] =
     [(Pressure::Admission, 80), (Pressure::Shed, 85), (Pressure::Refuse, 90), (Pressure::Evict, 95)];
 /// A step ends when the use is so far below its beginning, in percent of the limit.
 const HYSTERESIS: u64 = 3;
-/// The use at which replicated sessions get no more messages, and the part of it that their queues have to hold then, in percent of the
+/// The use at which the largest replicated queues stop growing, and the part of it that their queues have to hold then, in percent of the
 /// limit. No eviction frees these queues, so they stop growing before any client is refused.
 const REPLICATED: u64 = 70;
 const REPLICATED_QUEUES: u64 = 10;
@@ -163,6 +163,12 @@ impl Gauge {
     /// Returns the bytes that the queues of replicated sessions may have; `None` while memory is not short for them.
     pub fn replicated_queues_max(&self) -> Option<usize> {
         Some(self.replicated_queues_max.load(Ordering::Relaxed) as usize).filter(|bytes| *bytes > 0)
+    }
+
+    /// Returns the bytes that are left until new clients are refused.
+    pub fn free(&self) -> u64 {
+        let meters = self.meters.load();
+        meters.iter().map(|meter| meter.first_step().saturating_sub(meter.used())).min().unwrap_or(u64::MAX)
     }
 
     /// Returns whether so many more bytes leave memory for new clients.

@@ -190,7 +190,12 @@ impl Host {
         let Some((replica, _)) = &mut self.running else { return };
         let (disk, backlog_max) =
             (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
-        replica.set_capacity(Capacity { backlog_max, is_writable: disk.error.is_none(), ..disk.capacity });
+        replica.set_capacity(Capacity {
+            backlog_max,
+            memory_free: memory.free(),
+            is_writable: disk.error.is_none(),
+            ..disk.capacity
+        });
         replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
     }
 

@@ -138,7 +138,7 @@ impl Run<'_> {
         }
         self.phase = Phase::Chaos;
         if self.sink.is_some() {
-            // Broadcasts stall the nodes, so no time is promised with them.
+            // Requests wait behind broadcasts, so no time is promised with them.
             if !self.plan.has_stories && self.plan.crowd == 0 {
                 self.check_fail_over();
             }
@@ -163,7 +163,7 @@ impl Run<'_> {
         if self.sink.is_some() {
             self.check_sink();
         }
-        self.run_until_it_holds(|run| check::acked::all_arrived(&run.history, run.plan.queue_limit));
+        self.run_until_it_holds(|run| check::acked::all_arrived(&run.history, &run.plan, &run.troubles));
         self.run_until_it_holds(|run| check::delayed::all_arrived(&run.history));
         self.run_until_it_holds(|run| run.checks.wills.all_arrived());
         self.run_until("all devices are back", Run::are_all_connected);

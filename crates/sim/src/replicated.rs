@@ -17,6 +17,8 @@ use crate::sink_task::SinkTask;
 /// The use of memory from which the queues are limited, and their limit then, in percent of `node.max_memory`.
 const SHORT_FROM: u64 = 70;
 const SHORT_QUEUES: u64 = 10;
+/// The use from which a node refuses clients.
+const REFUSING_FROM: u64 = 80;
 
 /// The settings and the release of a node with a replica.
 #[derive(Clone, Copy, Debug)]
@@ -208,7 +210,9 @@ impl Replicated {
         let Some(replica) = &mut self.replica else { return };
         let before = items(replica);
         let backlog_max = self.capacity.backlog_max.or(limit.map(|limit| limit * SHORT_QUEUES / 100));
-        replica.set_capacity(Capacity { backlog_max, ..self.capacity });
+        let free = |limit: u64| (limit * REFUSING_FROM / 100).saturating_sub(replica.sessions().size().image);
+        let memory_free = self.settings.memory_max.map_or(u64::MAX, free).min(self.capacity.memory_free);
+        replica.set_capacity(Capacity { backlog_max, memory_free, ..self.capacity });
         frames.into_iter().for_each(|(from, frame)| replica.receive(NodeKey::of(from.0), &frame.into(), now));
         self.output = Some(replica.turn(now));
         self.turn_at = replica.wake_at(now).map(|at| at.max(now.at + 1));

@@ -50,6 +50,8 @@ pub struct Segments {
     /// Bytes of them that are written. Linux treats pages as written after a failed sync, so all are written again then.
     written: usize,
     has_new_names: bool,
+    /// A file is complete with so many bytes.
+    file_bytes: u64,
     /// Something is unreadable or missing behind the last record that [`Segments::open`] has found.
     pub is_torn: bool,
 }
@@ -71,7 +73,17 @@ impl Segments {
             (end, is_torn) = catalog.scan(first..last.end, |_, _| ())?;
         }
         let (unsynced, has_new_names) = (Unsynced::default(), last.is_some());
-        Ok(Segments { catalog, salt, open: None, unsynced, end, written: 0, has_new_names, is_torn })
+        Ok(Segments {
+            catalog,
+            salt,
+            open: None,
+            unsynced,
+            end,
+            written: 0,
+            has_new_names,
+            file_bytes: SEGMENT_BYTES,
+            is_torn,
+        })
     }
 
     /// Adds a record to the next write. It comes in pieces, and is not empty. Only the first one of a process may leave a gap.
@@ -84,7 +96,12 @@ impl Segments {
     /// True if a sync should come before more records, which would make a file too large.
     pub fn is_full(&self) -> bool {
         self.open.as_ref().map_or(self.unsynced.bytes() as u64, |open| self.end - open.entry.start)
-            >= SEGMENT_BYTES
+            >= self.file_bytes
+    }
+
+    /// Makes the files smaller on a small disk, as space returns only with whole files.
+    pub fn fit_into(&mut self, disk_bytes: u64) {
+        self.file_bytes = (disk_bytes / 32).clamp(AHEAD_BYTES as u64, SEGMENT_BYTES);
     }
 
     /// Makes the records survive the end of the process. After an error it can be called again.

@@ -7,6 +7,7 @@ use crate::client::Level;
 fn publishers_are_refused_before_addresses_fill_the_memory_and_a_consumer_gets_in() {
     let mut nodes = quorum_with(2, |node| {
         node.set("zone.external.max_mqueue_len", "0");
+        node.set("zone.external.mqueue_overflow", "refuse");
         crate::delayed::switch_on(node);
     });
     // The publisher's node has no limit.

@@ -1,6 +1,7 @@
 //! A long list of items in little memory: about 17 bytes for each, as it is encoded relative to the one before. Copies share their
 //! blocks. Images have the same encoding, so it is a format on disk and on the wire.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -75,7 +76,9 @@ struct Block {
     bytes: Arc<Vec<u8>>,
     /// The offset of the first item that is left, and the number of these.
     start: u32,
-    len: u32,
+    len: u16,
+    /// False if no item has QoS 0.
+    may_have_qos0: bool,
     /// Before that item, and behind the last one.
     first: Cursor,
     last: Cursor,
@@ -156,6 +159,33 @@ impl Backlog {
         self.retain_in(|_| true, stays);
     }
 
+    /// Adds a number to all positions.
+    pub fn shift(&mut self, step: u64) {
+        for block in &mut self.blocks {
+            (block.first.position, block.last.position) =
+                (block.first.position + step, block.last.position + step);
+        }
+    }
+
+    /// Drops the oldest items of QoS 0 until `most` are left. Those behind other items need a search, so `more` go along with them.
+    pub fn drop_qos0(&mut self, most: u32, more: u32, mut dropped: impl FnMut(Item)) {
+        while self.qos0 > most && self.front().is_some_and(|first| first.qos() == 0) {
+            self.pop().into_iter().for_each(&mut dropped);
+        }
+        if self.qos0 > most {
+            let left = Cell::new(self.qos0 - most.saturating_sub(more));
+            let stays = |item: &mut Item| {
+                let goes = item.qos() == 0 && left.get() > 0;
+                if goes {
+                    left.set(left.get() - 1);
+                    dropped(*item);
+                }
+                !goes
+            };
+            self.retain_in(|block| block.may_have_qos0 && left.get() > 0, stays);
+        }
+    }
+
     /// False if no item has expired at this time.
     pub fn may_have_expired(&self, unix: u64) -> bool {
         self.blocks.iter().any(|block| block.expires_at <= unix)
@@ -199,6 +229,7 @@ fn append(blocks: &mut VecDeque<Block>, item: &Item) {
     }
     if let Some(block) = blocks.back_mut() {
         block.last.put(Arc::make_mut(&mut block.bytes), item);
+        block.may_have_qos0 |= item.qos() == 0;
         (block.len, block.expires_at) = (block.len + 1, block.expires_at.min(item.expires_at()));
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::admission::weight_of;
 use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
@@ -107,7 +108,9 @@ pub(super) struct Filters {
     attached: usize,
     /// By `$share/<group>/<filter>` or `$queue/<filter>`.
     pub groups: BTreeMap<Arc<str>, Members>,
-
+    /// The plain filters with many subscriptions, each with their number rounded up, and whether the shards know that.
+    pub weights: BTreeMap<Arc<str>, u32>,
+    pub has_told_weights: bool,
     /// Changes that the shards do not know. `None`: they need all routes anew.
     pub changes: Option<VecDeque<Route>>,
 }
@@ -119,6 +122,8 @@ impl Filters {
             demands: Slots::default(),
             attached: 0,
             groups: BTreeMap::new(),
+            weights: BTreeMap::new(),
+            has_told_weights: false,
             changes: None,
         }
     }
@@ -169,6 +174,7 @@ impl Filters {
         was: Subscribed<'_>,
         is: Subscribed<'_>,
     ) -> Option<Route> {
+        let change = i64::from(is.is_some()) - i64::from(was.is_some());
         let id = match is {
             Some((_, new)) => self.plain.insert(Arc::clone(filter), Target::new(slot, new.options)).id,
             None => {
@@ -189,8 +195,15 @@ impl Filters {
         self.attached += usize::from(demand.attached > 0);
         demand.all = demand.all + more.all - less.all;
         let is = demand.destination();
-        if self.plain.members(id).is_empty() {
+        let count = self.plain.members(id).len() as u64;
+        if count == 0 {
             self.demands.remove(id.0 as usize);
+        }
+        let weight = weight_of(count);
+        if weight != weight_of(count.saturating_add_signed(-change)) {
+            self.weights.remove(filter);
+            self.weights.extend((weight > 0).then(|| (Arc::clone(filter), weight)));
+            self.has_told_weights = false;
         }
         (is != was).then(|| Route::Plain { filter: Arc::clone(filter), was, is })
     }

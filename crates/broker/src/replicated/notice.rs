@@ -6,6 +6,7 @@ use std::sync::Arc;
 use consensus::Contents;
 use mqtt::Message;
 
+use super::admission::{Allowance, FilterSums, Scarcity};
 use super::id_filter::IdFilter;
 use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
@@ -23,8 +24,10 @@ pub(crate) enum Notice {
     Mode(Mode),
     /// `None`: any client id may have a session.
     Ids(Option<[IdFilter; 2]>),
-    /// Whether new messages are refused, as disk or memory is short.
-    Shortage(bool),
+    Scarcity(Scarcity),
+    /// `None`: no filter has a weight.
+    Weights(Option<Arc<FilterSums>>),
+    Allowance(Allowance),
     /// Notices were missed, or none can come: all connections with replicated sessions have to end.
     Reset,
     /// A snapshot has taken the place of some notices. These connections have a session now, and no others.
@@ -36,6 +39,8 @@ pub(crate) enum Notice {
     Answer(Address, Answer),
     Deliver(Address, Delivery),
     Backlog(Address, Backlog),
+    /// Messages in flight have got later positions, all before this one.
+    Moved(Address, u64),
     /// The answer to the read with this number.
     Fetched(u64, Contents),
     /// Whether messages for this filter are refused, as a queue is full.

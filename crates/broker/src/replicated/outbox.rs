@@ -10,6 +10,7 @@ use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
 use mqtt::{Message, Now};
 
+use super::admission::{Allowance, FilterSums, Scarcity};
 use super::feed::{Feed, Fetches, Reader};
 use super::id_filter::IdFilter;
 use super::item::Delivery;
@@ -134,8 +135,14 @@ pub(crate) struct Outbox {
     pub ids: Option<[IdFilter; 2]>,
     /// The batch with the last request for messages of a work queue.
     pub last_yield: u64,
-    /// See [`super::notice::Notice::Shortage`].
-    pub is_short: bool,
+    pub scarcity: Scarcity,
+    pub weights: Option<Arc<FilterSums>>,
+    pub allowance: Allowance,
+    /// Of the unconfirmed requests, and of those in the present batch.
+    weight: u64,
+    batch_weight: u64,
+    /// The connections that are not read because of their heavy messages, by serial number, each with the batch that it waits for.
+    slowed: BTreeMap<u64, u64>,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
     pub full_buffers: BTreeSet<Arc<str>>,
@@ -163,8 +170,8 @@ pub(crate) struct Outbox {
     staged_large: Option<Message>,
     /// Counts the messages that were staged.
     pub staged_count: u64,
-    /// Sizes of the unconfirmed batches, and their sum.
-    sizes: VecDeque<usize>,
+    /// Sizes and weights of the unconfirmed batches, and the sum of the sizes.
+    sizes: VecDeque<(usize, u64)>,
     bytes: usize,
     /// By ascending batch: until it is confirmed, and then until all nodes route by it.
     pub waits: VecDeque<Wait>,
@@ -250,9 +257,54 @@ impl Outbox {
         self.refusing.take_if(|table| table.is_empty());
     }
 
+    #[inline]
+    pub fn weight_of(&self, topic: &str) -> u64 {
+        self.weights.as_ref().map_or(0, |weights| weights.of(topic))
+    }
+
+    #[inline]
+    pub fn weight_of_staged(&self) -> u64 {
+        self.weights.as_ref().and_then(|weights| Some(weights.of(self.staged_message()?.topic))).unwrap_or(0)
+    }
+
+    pub fn admits_weight(&self, weight: u64) -> bool {
+        self.allowance.admits(weight, self.weight)
+    }
+
+    /// The number of messages of this weight that may come before their publishers are slowed.
+    pub fn capacity_for(&self, weight: u64) -> usize {
+        self.allowance
+            .many
+            .saturating_sub(self.weight)
+            .checked_div(weight)
+            .map_or(usize::MAX, |count| count as usize)
+    }
+
+    /// Called after a connection has published messages of this weight.
+    #[inline]
+    pub fn slow_down(&mut self, serial: u64, weight: u64) {
+        if self.capacity_for(weight) == 0 {
+            self.slowed.insert(serial, self.next_batch());
+        }
+    }
+
+    #[inline]
+    pub fn is_slowed(&self, serial: u64) -> bool {
+        !self.slowed.is_empty() && self.slowed.contains_key(&serial)
+    }
+
+    pub fn add_weight(&mut self, weight: u64) {
+        (self.weight, self.batch_weight) = (self.weight + weight, self.batch_weight + weight);
+    }
+
+    /// True if disk or memory do not allow a message to this topic now.
+    pub fn lacks_capacity_for(&self, topic: &str) -> bool {
+        self.scarcity.refuses_topic(topic) || !self.admits_weight(self.weight_of(topic))
+    }
+
     /// The reason why the Raft log takes no message to this topic now.
     pub fn refusal(&self, topic: &str) -> Option<DropReason> {
-        let mut reason = self.is_short.then_some(DropReason::NoCapacity);
+        let mut reason = self.lacks_capacity_for(topic).then_some(DropReason::NoCapacity);
         self.refusing
             .iter()
             .for_each(|table| table.matches(topic, |_, _| reason = Some(DropReason::QueueRefuses)));
@@ -262,7 +314,8 @@ impl Outbox {
     /// The same for the staged message.
     #[inline]
     pub fn refusal_of_staged(&self) -> Option<DropReason> {
-        (self.is_short || self.refusing.is_some()).then(|| self.refusal(self.staged_message()?.topic))?
+        (self.scarcity.is_any() || self.refusing.is_some() || self.weights.is_some())
+            .then(|| self.refusal(self.staged_message()?.topic))?
     }
 
     fn staged_message(&self) -> Option<mqtt::MessageRef<'_>> {
@@ -353,6 +406,7 @@ impl Outbox {
     pub fn publish(&mut self, by: Publisher) -> bool {
         let has_capacity = self.admits_messages();
         if has_capacity {
+            self.add_weight(self.weight_of_staged());
             let out = &mut self.batch.requests;
             match &self.staged_large {
                 Some(large) => run::put_messages(out, by, &self.staged, std::iter::once(large.payload())),
@@ -467,7 +521,7 @@ impl Outbox {
         let bytes = self.batch.requests.len();
         (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
         self.used_buffers.clear();
-        self.sizes.push_back(bytes + OVERHEAD_BYTES);
+        self.sizes.push_back((bytes + OVERHEAD_BYTES, std::mem::take(&mut self.batch_weight)));
         self.bytes += bytes + OVERHEAD_BYTES;
         // The next batch is likely to be as large, and should not be copied while it grows.
         let next = Batch { requests: Vec::with_capacity((2 * bytes).min(512 << 10)), ..Batch::default() };
@@ -480,7 +534,10 @@ impl Outbox {
 
     pub fn confirmed(&mut self, batch: u64) {
         let count = (self.sizes.len() as u64).saturating_sub(self.last - batch);
-        self.bytes -= self.sizes.drain(..count as usize).sum::<usize>();
+        for (bytes, weight) in self.sizes.drain(..count as usize) {
+            (self.bytes, self.weight) = (self.bytes - bytes, self.weight - weight);
+        }
+        self.slowed.retain(|_, awaited| *awaited > batch);
     }
 
     /// Takes all waits of the connections of which one is overdue, and withdraws their requests.
@@ -494,6 +551,7 @@ impl Outbox {
         let (overdue, others) =
             self.waits.drain(..).partition(|wait| refused.binary_search(&wait.serial).is_ok());
         self.waits = others;
+        self.slowed.retain(|serial, _| refused.binary_search(serial).is_err());
         self.batch.requests = withdraw(&self.batch.requests, &refused);
         self.batch.refused.append(&mut refused);
         self.batch.refused.sort_unstable();

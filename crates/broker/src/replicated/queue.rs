@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use super::backlog::Backlog;
 use super::item::{Item, Mark};
 use super::pace::Pace;
+use super::request::Amount;
 
 pub(super) const PACKET_IDS: u64 = 65_535;
 /// A connection gets messages up to so many positions behind the oldest one, so that no two share a packet identifier.
@@ -15,6 +16,8 @@ const HORIZON: u64 = PACKET_IDS;
 const IN_FLIGHT_BYTES: u64 = 32 << 20;
 pub(super) const AHEAD: usize = 1_024;
 const AHEAD_BYTES: u64 = 1 << 20;
+/// Messages of QoS 1 and 2 that one request drops, at most.
+pub(super) const SHORTENED_MAX: u64 = 32_768;
 
 pub(crate) fn packet_id(position: u64) -> u16 {
     (position % PACKET_IDS) as u16 + 1
@@ -33,6 +36,8 @@ pub(super) struct Limits {
     pub refuses: bool,
     /// See [`super::request::Facts::window`].
     pub in_flight: u16,
+    /// Messages of QoS 0 in the backlog. 0: no limit.
+    pub qos0: u32,
 }
 
 impl Limits {
@@ -78,7 +83,7 @@ static EMPTY: Contents = Contents {
     window_grouped: 0,
     backlog: Backlog::EMPTY,
     pace: Pace::NONE,
-    limits: Limits { count: 0, bytes: 0, refuses: false, in_flight: 0 },
+    limits: Limits { count: 0, bytes: 0, refuses: false, in_flight: 0, qos0: 0 },
 };
 
 impl std::ops::Deref for Queue {
@@ -177,6 +182,46 @@ impl Queue {
         }
     }
 
+    /// Keeps messages that stay unacknowledged from stopping the others at the horizon. They move ahead by whole rounds of packet
+    /// identifiers, and the backlog skips theirs. The client has acknowledged the message at `acknowledged`, so it has got earlier ones.
+    /// Returns true if any has moved.
+    #[inline]
+    pub fn renumber_before(&mut self, acknowledged: u64) -> bool {
+        let Some(first) =
+            self.window.front().map(|first| first.position).filter(|first| *first < acknowledged)
+        else {
+            return false;
+        };
+        let (count, rounds) = match self.count_before(acknowledged) == self.window.len() {
+            true if self.upcoming() >= first + HORIZON => {
+                (self.window.len(), (self.upcoming() - first) / HORIZON)
+            }
+            _ if acknowledged == u64::MAX => return false,
+            _ => (self.count_before(acknowledged.saturating_sub(HORIZON / 2)), 1),
+        };
+        let moves = count > 0 && self.window.range(..count).all(|item| item.qos() > 0);
+        if moves {
+            // Only its place in the window would show that a message of QoS 2 must not return to its group.
+            let group = |item: &Item| if item.qos() == 2 { (0, 0) } else { (item.group, item.affinity) };
+            for item in self.window.range_mut(..count) {
+                (item.position, (item.group, item.affinity)) =
+                    (item.position + rounds * HORIZON, group(item));
+            }
+            self.window_grouped = self.window.iter().filter(|item| item.group != 0).count() as u32;
+            self.window.rotate_left(count);
+            self.handed = self.window.back().map_or(0, |last| last.position + 1).max(self.handed);
+            let skipped = self.handed.saturating_sub(self.upcoming());
+            self.backlog.shift(skipped);
+            self.next += skipped;
+        }
+        moves
+    }
+
+    /// The position of the next message for the window.
+    fn upcoming(&self) -> u64 {
+        self.backlog.front().map_or(self.next, |first| first.position)
+    }
+
     /// No message from this position on has been sent.
     pub fn take_back(&mut self, sent: u64) {
         self.handed = self.handed.min(sent);
@@ -258,6 +303,32 @@ impl Contents {
         before - backlog.len
     }
 
+    /// Drops the oldest messages of QoS 0 above their limit, or above their `earlier` number if that was higher.
+    #[inline]
+    pub fn limit_qos0(&mut self, earlier: u32, dropped: impl FnMut(Item)) -> u64 {
+        let (before, most) = (self.backlog.len, self.limits.qos0.max(earlier));
+        if self.limits.qos0 > 0 && self.backlog.qos0 > most {
+            self.backlog.drop_qos0(most, self.limits.qos0 / 8, dropped);
+        }
+        before - self.backlog.len
+    }
+
+    /// See [`super::request::Extension::Shorten`]. The newest message stays. Returns the number of dropped ones.
+    pub fn shorten(&mut self, most: Amount, mut dropped: impl FnMut(Item)) -> u64 {
+        let Contents { backlog, limits, .. } = self;
+        let before = backlog.len;
+        backlog.drop_qos0(0, 0, &mut dropped);
+        let least = backlog.len.saturating_sub(SHORTENED_MAX).max(1);
+        let is_above = |backlog: &Backlog| match most {
+            Amount::Messages(most) => backlog.len > most,
+            Amount::Bytes(most) => backlog.bytes > most,
+        };
+        while !limits.refuses && backlog.len > least && is_above(backlog) {
+            backlog.pop().into_iter().for_each(&mut dropped);
+        }
+        before - backlog.len
+    }
+
     pub fn retain(&mut self, mut stays: impl FnMut(&mut Item) -> bool) {
         self.retain_in_window(&mut stays);
         self.backlog.retain(stays);
@@ -274,18 +345,16 @@ impl Contents {
         self.window_grouped = self.window.iter().filter(|item| item.group != 0).count() as u32;
     }
 
-    pub fn remove(&mut self, id: u16) {
-        let Some(at) = self.find(id) else { return };
+    /// Returns its position.
+    pub fn remove(&mut self, id: u16) -> Option<u64> {
+        let at = self.find(id)?;
         self.window_bytes -= self.window[at].bytes();
         self.window_grouped -= u32::from(self.window[at].group != 0);
-        if at == 0 {
-            self.window.pop_front()
-        } else {
-            self.window.remove(at)
-        };
+        let item = if at == 0 { self.window.pop_front() } else { self.window.remove(at) };
         if self.window.is_empty() && self.backlog.len == 0 && self.window.capacity() > AHEAD / 8 {
             self.window = VecDeque::new();
         }
+        item.map(|item| item.position)
     }
 
     /// The client has received a QoS 2 message: only its PUBREL is repeated from now on.
@@ -342,6 +411,28 @@ mod tests {
             assert_eq!(handed(&mut queue, flow), [1, 2]);
             queue.remove(2);
             assert!(queue.iter(0).all(|item| item.position != 65_536));
+        }
+    }
+
+    #[test]
+    fn a_message_that_stays_in_flight_keeps_its_identifier_and_stops_nothing() {
+        for dropped in [0, 65_534, 200_000] {
+            let (mut queue, flow, mut taken) = (Queue::default(), Flow::Windowed(0), 0);
+            queue.limits.in_flight = 4;
+            push(&mut queue, 4, 1, 9);
+            let mut in_flight = VecDeque::from(handed(&mut queue, flow));
+            assert_eq!(in_flight.pop_front(), Some(1));
+            queue.next += dropped;
+            push(&mut queue, 140_000, 1, 9);
+            while let Some(id) = in_flight.pop_front() {
+                assert_ne!(id, 1);
+                let position = queue.remove(id).expect("it is in flight");
+                queue.renumber_before(position);
+                in_flight.extend(handed(&mut queue, flow));
+                taken += 1;
+            }
+            assert_eq!((taken, queue.len()), (140_003, 1));
+            assert!(queue.remove(1).is_some());
         }
     }
 

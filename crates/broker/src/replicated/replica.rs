@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, Capacity, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Setup,
-    Standing, codec,
+    Bytes, Capacity, Effect, Event, Fork, Group, Marks, NodeKey, Now, Recovery, Report, Setup, Standing,
+    codec,
 };
 
 use super::buffers::Consumers;
@@ -17,6 +17,7 @@ use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
 use super::route_feed::{self, RouteFeed, Source};
 use super::session::Presence;
 use super::sessions::Sessions;
+use super::shortage::Shortages;
 use crate::routes::Change;
 use crate::shrink::Shrink;
 
@@ -40,6 +41,7 @@ pub(super) enum Tag {
     Import,
     Copies { query: u64, removals: usize },
     Upkeep,
+    Shorten,
     Buffer { query: u64, count: u64 },
     Claim(Arc<str>),
 }
@@ -98,7 +100,7 @@ pub struct Replica {
     starts_until: u64,
     /// A member runs a version without the Raft log.
     has_old_member: bool,
-    is_short: Option<bool>,
+    pub(super) shortages: Shortages,
     /// As the shards have it.
     ids: Option<[IdFilter; 2]>,
     /// An entry with a subscription that another node has and this one has not, and since when.
@@ -129,7 +131,7 @@ impl Replica {
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
             has_old_member: false,
-            is_short: None,
+            shortages: Shortages::default(),
             ids: None,
             behind: None,
             left_out_since: None,
@@ -259,7 +261,7 @@ impl Replica {
     pub fn may_import(&self) -> bool {
         self.sessions().has_current_rules()
             && self.mode == Mode::Ready
-            && self.is_short != Some(true)
+            && !self.shortages.is_short()
             && !self.group.is_salvaging()
     }
 
@@ -306,17 +308,15 @@ impl Replica {
             self.patrol(now);
         }
         self.keep_up_copies(now);
+        self.relieve(now);
         self.turn_group(now);
         self.tell_progress();
-        let is_short = self.group.shortage(now).is_some();
-        if self.is_short.replace(is_short) != Some(is_short) {
-            self.tell_all(|| Notice::Shortage(is_short));
-        }
+        self.tell_shortages(now);
         self.update_mode(now);
         self.serve_consumers(now);
         self.share_ids(now);
-        let source = self.source(now);
-        let routes = self.feed.next(self.group.machine_mut(), source);
+        let (subscribed_in, source) = (self.subscribed_in(), self.source(now));
+        let routes = self.feed.next(self.group.machine_mut(), subscribed_in, source);
         self.group.set_marks(
             Marks { applied: self.group.machine().counters.subscribed_in, in_force: self.feed.in_force },
             now,
@@ -348,7 +348,11 @@ impl Replica {
 
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
-        if self.consumers.needs_turn { Some(now.at) } else { self.group.wake_at(now) }
+        if self.consumers.needs_turn || self.shortages.relief.is_under_way() {
+            Some(now.at)
+        } else {
+            self.group.wake_at(now)
+        }
     }
 
     /// `None` while no node asks for replicated sessions or has any.
@@ -363,7 +367,7 @@ impl Replica {
             queued_bytes,
             survey: self.patrol.survey.clone(),
             crowded: (sessions.crowded.len(), crowded.map(QueueMetrics::new).collect()),
-            has_old_rules: sessions.rules() < Sessions::RULES,
+            has_old_rules: !sessions.has_current_rules(),
             dropped,
         };
         self.group.is_active(now).then(metrics)
@@ -525,8 +529,14 @@ impl Replica {
         }
     }
 
+    /// The last entry with a subscription. One that is not applied to its end may have further ones.
+    fn subscribed_in(&self) -> u64 {
+        let last = self.sessions().counters.subscribed_in;
+        last - u64::from(self.group.unfinished() == Some(last))
+    }
+
     fn source(&mut self, now: Now) -> Source {
-        let own = self.sessions().counters.subscribed_in;
+        let own = self.subscribed_in();
         let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
         self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
         if latest > own {

@@ -89,6 +89,17 @@ pub(crate) enum Extension<'a> {
     Delayed(#[serde(borrow)] DelayedRequest<'a>),
     /// With the id of one of its two sessions.
     Buffer(&'a str, BufferRequest<'a>),
+    /// Drops the messages of QoS 0 that wait for the session in this slot, or for a group. Unless the queue refuses publishers instead,
+    /// the oldest others follow down to a size. Both need rules 3.
+    Shorten(u32, Amount),
+    ShortenGroup(&'a str, Amount),
+}
+
+/// The size of a backlog.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Amount {
+    Messages(u64),
+    Bytes(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -265,6 +276,9 @@ pub(crate) struct Facts<'a> {
     /// A full queue refuses publishers, and has this limit in place of [`Rules::queue_max`].
     #[serde(deserialize_with = "codec::or_default")]
     pub refuses_at: Option<u32>,
+    /// The most messages of QoS 0 in the backlog, with rules 3. 0: no limit.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub qos0_max: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

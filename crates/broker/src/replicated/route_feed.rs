@@ -39,7 +39,8 @@ pub(super) fn take_all() -> Change {
 
 impl RouteFeed {
     /// The next changes, which have to become visible together. None are made before the last ones have [`RouteFeed::arrived`].
-    pub fn next(&mut self, sessions: &mut Sessions, source: Source) -> Vec<Change> {
+    /// The sessions have all subscriptions up to the entry `subscribed_in`.
+    pub fn next(&mut self, sessions: &mut Sessions, subscribed_in: u64, source: Source) -> Vec<Change> {
         let mut changes = Vec::new();
         if self.under_way.is_some() {
             return changes;
@@ -65,7 +66,7 @@ impl RouteFeed {
             let only_known = Change::Remove { destination: Destination::LOG_UNKNOWN, filter: "#".into() };
             changes.push(if takes_all { take_all() } else { only_known });
         }
-        let entry = if is_complete { sessions.counters.subscribed_in } else { self.in_force };
+        let entry = if is_complete { subscribed_in } else { self.in_force };
         if changes.is_empty() {
             self.in_force = entry;
         } else {

@@ -101,13 +101,14 @@ impl Session {
 
     pub fn limits(&self) -> Limits {
         let facts = codec::take::<Facts<'_>>(&mut &*self.facts);
-        let (in_flight, bytes, refuses_at) =
-            facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at)).unwrap_or_default();
+        let (in_flight, bytes, refuses_at, qos0) =
+            facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at, f.qos0_max)).unwrap_or_default();
         Limits {
             count: refuses_at.unwrap_or(self.rules.queue_max).into(),
             bytes,
             refuses: refuses_at.is_some(),
             in_flight,
+            qos0,
         }
     }
 
@@ -143,6 +144,7 @@ impl Session {
     }
 
     /// The facts of a new connection, if its window has to be wider to cover the QoS 2 messages that earlier ones may have sent.
+    /// Release 0.3 loses the last field with that, so all nodes do.
     pub fn widened(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
         self.handed_qos2(unix).next()?;
         let (facts, end) = (codec::take::<Facts<'_>>(&mut new)?, self.sent_qos2(unix));
@@ -150,7 +152,7 @@ impl Session {
         let window = u16::try_from(sent).unwrap_or(u16::MAX);
         (1..window).contains(&facts.window).then(|| {
             let mut bytes = Vec::new();
-            codec::put(&mut bytes, &Facts { window, ..facts });
+            codec::put(&mut bytes, &Facts { window, qos0_max: 0, ..facts });
             bytes.into()
         })
     }

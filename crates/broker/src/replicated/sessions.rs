@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{Blob, Draft, FORMAT_2_RULES, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
+use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
 use serde::{Deserialize, Serialize};
 
 use super::filters::{Filters, Subscriber};
@@ -40,8 +40,12 @@ const DUE_MAX: usize = 1_000;
 /// The steps that the change of a session takes, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Bytes of a queued message in memory and in an image, and of a subscription beside its filter, roughly.
-const ITEM_BYTES: u64 = 20;
+pub(super) const ITEM_BYTES: u64 = 20;
 const SUBSCRIPTION_BYTES: u64 = 4;
+/// Bytes of memory that a further message takes at most, and a queue beside its messages. A session takes a multiple of its image.
+const ITEM_MEMORY_BYTES: u64 = 24;
+const QUEUE_MEMORY_BYTES: u64 = 305;
+const MEMORY_PER_IMAGE: u64 = 4;
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Counters {
@@ -82,6 +86,8 @@ pub struct Sessions {
     /// Messages in all queues, and their bytes.
     pub(super) queued: u64,
     pub(super) queued_bytes: u64,
+    /// Queues with messages.
+    used_queues: u64,
     /// Bytes of an image without the queues.
     session_bytes: u64,
     /// Queues that are near their limit, and whether each refuses its publishers.
@@ -116,7 +122,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// The latest version of the rules, for [`consensus::Setup::rules`].
-    pub const RULES: u8 = FORMAT_2_RULES;
+    pub const RULES: u8 = versions::RULES_3;
     /// For [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one queue.
     pub const SLICE: u64 = 8_192;
 
@@ -136,6 +142,7 @@ impl Sessions {
             counters: Counters::default(),
             queued: 0,
             queued_bytes: 0,
+            used_queues: 0,
             session_bytes: 0,
             crowded: BTreeMap::new(),
             refusing: BTreeMap::new(),
@@ -167,6 +174,13 @@ impl Sessions {
     /// The number of messages in all queues.
     pub fn queued(&self) -> u64 {
         self.queued
+    }
+
+    /// The number of messages for single queues that surely fit into so many bytes of memory.
+    pub(super) fn items_within(&self, bytes: u64) -> u64 {
+        let for_queues = (self.len() as u64).saturating_sub(self.used_queues) * QUEUE_MEMORY_BYTES;
+        (bytes / (QUEUE_MEMORY_BYTES + ITEM_MEMORY_BYTES))
+            .max(bytes.saturating_sub(for_queues) / ITEM_MEMORY_BYTES)
     }
 
     pub(super) fn emptied(&self) -> Sessions {
@@ -474,7 +488,8 @@ impl Machine for Sessions {
     fn size(&self) -> Size {
         let backlog = self.queued * ITEM_BYTES;
         let image = self.session_bytes + self.wills.bytes + backlog;
-        self.delayed.add_to(Size { image, blobs: self.queued_bytes, backlog })
+        let memory = MEMORY_PER_IMAGE * (image - backlog) + backlog + self.used_queues * QUEUE_MEMORY_BYTES;
+        self.delayed.add_to(Size { image, blobs: self.queued_bytes, backlog, memory })
     }
 
     fn locate(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {

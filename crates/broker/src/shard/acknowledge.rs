@@ -79,6 +79,7 @@ impl Shard {
         if let State::Connected { session, .. } = &client.state
             && !self.pending.has_suback(client.serial)
             && !session.has_many_pending_acks()
+            && !self.outbox.is_slowed(client.serial)
         {
             fx.resume(conn);
             if session.has_pending_acks() {

@@ -53,6 +53,7 @@ impl Client {
             },
             queue_bytes_max: zone.max_mqueue_bytes.unwrap_or(0),
             refuses_at: refuses.then_some(queue_max),
+            qos0_max: zone.max_mqueue_qos0_len.map_or(0, |len| u32::try_from(len).unwrap_or(u32::MAX)),
         };
         codec::put(buffer, &facts);
         let rules = Rules {

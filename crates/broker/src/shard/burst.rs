@@ -90,7 +90,8 @@ impl Shard {
                 if self.has_log() && self.outbox.refusal(topic).is_none() && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
-                session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names)
+                let by_weight = self.outbox.capacity_for(self.outbox.weight_of(topic));
+                session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names).min(by_weight)
             }
             _ => 0,
         }

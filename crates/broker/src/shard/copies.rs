@@ -104,13 +104,13 @@ impl Shard {
     pub(super) fn refuses_delayed(&self, publisher: Option<u32>, qos: QoS) -> bool {
         qos > QoS::AtMostOnce
             && self.copies_delayed(publisher)
-            && (self.outbox.is_short || self.outbox.is_full())
+            && (self.outbox.scarcity.is_any() || self.outbox.is_full())
     }
 
     pub(super) fn copy_delayed(&mut self, publisher: Option<u32>, key: Key, message: &MessageRef<'_>) {
         let is_awaited = message.qos > QoS::AtMostOnce;
         let is_full = if is_awaited { self.outbox.is_full() } else { self.outbox.is_crowded() };
-        if self.copies_delayed(publisher) && !self.outbox.is_short && !is_full {
+        if self.copies_delayed(publisher) && !self.outbox.scarcity.is_any() && !is_full {
             let message = message.to_message();
             self.outbox
                 .lazy_extension(&Extension::Delayed(DelayedRequest::Keep(key, Checked(message.as_bytes()))));

@@ -71,6 +71,13 @@ impl Shard {
         }
     }
 
+    /// Messages that are in flight have got positions before `end`. They must not count as unsent, or be sent again.
+    pub(super) fn note_moved(&mut self, slot: u32, serial: u64, end: u64) {
+        if let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) {
+            (attachment.received, attachment.sent) = (attachment.received.max(end), attachment.sent.max(end));
+        }
+    }
+
     /// Goes on with the connections that have got something, so that one read serves all their new messages.
     pub(super) fn feed_touched(&mut self, fx: &mut impl Effects) {
         std::mem::take(&mut self.outbox.touched).into_iter().for_each(|slot| self.feed(slot, fx));

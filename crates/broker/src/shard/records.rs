@@ -19,7 +19,7 @@ use crate::replicated::records::{Buffer, Recording, Records, Root, Trigger};
 impl Shard {
     /// False if [`Shard::blockage`] has nothing for any buffer.
     pub fn has_blockage(&self) -> bool {
-        !self.outbox.full_buffers.is_empty() || self.log_blockage().is_some()
+        !self.outbox.full_buffers.is_empty() || self.outbox.scarcity.is_any() || self.log_blockage().is_some()
     }
 
     /// The reason why a message with a record for this buffer has to wait.
@@ -29,13 +29,14 @@ impl Shard {
             .contains(&buffer.id)
             .then_some(DropReason::BufferFull)
             .or(self.log_blockage())
+            .or(self.outbox.scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
     }
 
     fn log_blockage(&self) -> Option<DropReason> {
         if self.outbox.mode != Mode::Ready {
             return Some(DropReason::NoQuorum);
         }
-        (self.outbox.is_short || self.outbox.is_crowded()).then_some(DropReason::NoCapacity)
+        self.outbox.is_crowded().then_some(DropReason::NoCapacity)
     }
 
     /// Shows the event that a PUBLISH to this final topic would cause.
@@ -107,7 +108,7 @@ impl Shard {
                     DropReason::NoQuorum
                 }
                 _ if !is_last_copy && outbox.full_buffers.contains(&buffer.id) => DropReason::BufferFull,
-                _ if is_too_much || outbox.is_short => DropReason::NoCapacity,
+                _ if is_too_much || outbox.scarcity.refuses_buffer(&buffer.id) => DropReason::NoCapacity,
                 _ if outbox.is_crowded() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
                 None => DropReason::NoCapacity,
                 Some(message) => {

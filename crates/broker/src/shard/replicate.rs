@@ -19,6 +19,7 @@ use crate::groups::shared_key;
 use crate::pending::Pending;
 use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
+use crate::replicated::queue::packet_id;
 use crate::replicated::request::{self, Address, Change, Publisher};
 use crate::replicated::{Batch, Notices};
 use crate::routes::Destination;
@@ -38,7 +39,9 @@ impl Shard {
         for notice in notices.0 {
             match notice {
                 Notice::Mode(mode) => self.outbox.mode = mode,
-                Notice::Shortage(is_short) => self.outbox.is_short = is_short,
+                Notice::Scarcity(scarcity) => self.outbox.scarcity = scarcity,
+                Notice::Weights(weights) => self.outbox.weights = weights,
+                Notice::Allowance(allowance) => self.outbox.allowance = allowance,
                 Notice::Reset => self.resync(Vec::new(), now, fx),
                 Notice::Resync(held) => self.resync(held, now, fx),
                 Notice::Confirmed(batch) => {
@@ -80,6 +83,7 @@ impl Shard {
                 }
                 Notice::Event(client, event) => report_of_log(client.view(), &event, fx),
                 Notice::Backlog(to, backlog) => self.note_backlog(to.slot, to.serial, backlog),
+                Notice::Moved(to, end) => self.note_moved(to.slot, to.serial, end),
                 Notice::Fetched(number, contents) => self.fetched(number, contents, fx),
                 Notice::Refusing(filter, refuses) => {
                     self.outbox.set_refusing(filter, refuses, self.rng.next())
@@ -131,9 +135,23 @@ impl Shard {
         !self.outbox.is_crowded()
     }
 
-    /// True if disk or memory is short, so that the replicated sessions take no messages.
+    /// True if disk or memory is short, so that the replicated sessions refuse some messages.
     pub fn is_log_short(&self) -> bool {
-        self.outbox.is_short
+        self.outbox.scarcity.is_any()
+    }
+
+    /// True if the replicated sessions have to keep a message, but disk or memory do not allow that now.
+    pub fn lacks_capacity_for(&self, message: &Message, fx: &impl Effects) -> bool {
+        self.outbox.lacks_capacity_for(message.view().topic) && self.is_for_log(message, fx)
+    }
+
+    /// True if these messages together are for more queues than the Raft log takes now.
+    pub fn are_too_heavy(&self, messages: &[Message], fx: &impl Effects) -> bool {
+        let weight = |message: &Message| {
+            Some(self.outbox.weight_of(message.view().topic))
+                .filter(|weight| *weight > 0 && self.is_for_log(message, fx))
+        };
+        !self.outbox.admits_weight(messages.iter().filter_map(weight).sum())
     }
 
     /// True if the replicated sessions have to keep a message, but a disk, a memory or a queue is full.
@@ -195,7 +213,9 @@ impl Shard {
     pub(super) fn answer_after_log(&mut self, slot: u32, then: Then, now: Now, fx: &mut impl Effects) {
         self.wait_for_log(slot, self.clients[slot].serial, then, now);
         if let State::Connected { conn, session } = &self.clients[slot].state
-            && (self.outbox.is_crowded() || session.has_many_pending_acks())
+            && (self.outbox.is_crowded()
+                || session.has_many_pending_acks()
+                || self.outbox.is_slowed(self.clients[slot].serial))
         {
             fx.pause(*conn);
         }
@@ -226,8 +246,10 @@ impl Shard {
         if !is_staged {
             self.outbox.flush_staged();
         }
-        let refusal =
-            self.outbox.refusal_of_staged().filter(|_| !spares(session, self.outbox.attachment(slot)));
+        let weight = self.outbox.weight_of_staged();
+        let refusal = self.outbox.refusal_of_staged();
+        let refusal = refusal
+            .filter(|_| !self.outbox.admits_weight(weight) || !spares(session, self.outbox.attachment(slot)));
         if refusal.is_some() || !self.outbox.publish(by) {
             self.outbox.unstage();
             self.dropped_many(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
@@ -235,6 +257,7 @@ impl Shard {
             return true;
         }
         session.defer_ack(ack);
+        self.outbox.slow_down(client.serial, weight);
         let ticket = self.tickets.hold(ticket);
         self.await_ticket(slot, conn, ack, reason, ticket, fx);
         self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
@@ -263,6 +286,9 @@ impl Shard {
             self.dropped_many(Some(slot), ack.messages(), DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
+        let weight = self.outbox.weight_of(first.topic);
+        self.outbox.add_weight(weight * ack.messages() as u64);
+        self.outbox.slow_down(client.serial, weight);
         let ticket = self.tickets.hold(None);
         self.await_ticket(slot, conn, ack, Reason::Success, ticket, fx);
         self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
@@ -480,7 +506,14 @@ impl Shard {
             let received = own.received;
             kept.insert(slot);
             for item in items.into_iter().filter(|item| item.position >= received) {
-                self.deliver_logged(slot, serial, item.into(), fx);
+                match &self.clients[slot].state {
+                    State::Connected { session, .. }
+                        if session.unacknowledged(packet_id(item.position)).is_some() =>
+                    {
+                        self.note_moved(slot, serial, item.position + 1)
+                    }
+                    _ => self.deliver_logged(slot, serial, item.into(), fx),
+                }
             }
         }
         for slot in self.clients.slots() {

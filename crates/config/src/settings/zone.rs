@@ -58,6 +58,8 @@ settings! {
         max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000" @ UnlessReplicated];
         /// Maximum size of the messages in that queue; 0 is no limit.
         max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "0" @ UnlessReplicated];
+        /// Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.
+        max_mqueue_qos0_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_qos0_len": Integer = "10000" @ UnlessReplicated];
         /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
         mqueue_overflow: Overflow = choice([Overflow::DropOldest, Overflow::Refuse]),
             ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest" @ UnlessReplicated];
@@ -187,6 +189,7 @@ impl Zone {
             max_inflight: replicated.max_inflight,
             max_mqueue_len: replicated.max_mqueue_len,
             max_mqueue_bytes: replicated.max_mqueue_bytes,
+            max_mqueue_qos0_len: replicated.max_mqueue_qos0_len,
             mqueue_overflow: replicated.mqueue_overflow,
             mqueue_priorities: replicated.mqueue_priorities.clone(),
             mqueue_default_priority: replicated.mqueue_default_priority,

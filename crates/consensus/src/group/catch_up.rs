@@ -29,9 +29,9 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Forgets the entries that all members have applied, and the oldest of too many others.
     pub(super) fn trim_log(&mut self) {
-        let (size, unit, lacks_disk) = (self.machine.size(), self.setup.log_bytes, self.lacks_disk());
+        let (unit, lacks_disk) = (self.setup.log_bytes, self.lacks_disk() || self.has_too_many_blobs());
+        let snapshot = self.machine.size().image + self.live_bytes_max();
         let Some(engine) = &mut self.engine else { return };
-        let snapshot = size.image + size.blobs.min(self.checkpoints.live_bytes_max(self.journal.end));
         let [for_absent, for_running] = match lacks_disk {
             true => [0, unit / RUNNING_FACTOR],
             false => [unit / RUNNING_FACTOR, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),

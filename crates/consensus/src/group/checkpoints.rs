@@ -33,6 +33,10 @@ pub(super) struct Checkpoints<I> {
     address: u64,
     collected: u64,
     live_bytes: u64,
+    /// The same bytes, if this process has written that checkpoint.
+    pub measured_bytes: Option<u64>,
+    /// The stop of the node waits for a checkpoint that begins at this address or later.
+    pub awaited: Option<u64>,
     work: Work,
     /// The last applied entry, and since when it is.
     quiet: (u64, u64),
@@ -65,6 +69,8 @@ impl<I> Checkpoints<I> {
             is_wanted: false,
             collected: 0,
             live_bytes,
+            measured_bytes: None,
+            awaited: None,
             work,
             quiet,
         }
@@ -72,6 +78,14 @@ impl<I> Checkpoints<I> {
 
     pub fn require(&mut self, now: Now) {
         (self.writing, self.step, self.required_since) = (None, None, Some(now.at));
+    }
+
+    /// An earlier release would come to another state with the entries behind the last checkpoint. So a stop waits for a new one.
+    pub fn prepare_stop(&mut self, end: u64) {
+        if self.work.has_new_rules || self.writing.as_ref().is_some_and(|writing| writing.work.has_new_rules)
+        {
+            self.awaited = Some(end);
+        }
     }
 
     pub fn is_required(&self) -> bool {
@@ -103,6 +117,8 @@ impl<M: Machine, T> Group<M, T> {
             Some(Writing { address, kept, live_bytes: Some(bytes), .. }) if is_done => {
                 (all.address, all.collected, all.live_bytes, all.required_since) =
                     (address, kept, bytes, None);
+                all.measured_bytes = Some(bytes);
+                all.awaited.take_if(|awaited| *awaited <= address);
                 self.tick_at = 0;
             }
             Some(failed) => (all.retry_at, all.work) = (now.at + RETRY_MS, all.work + failed.work),
@@ -180,12 +196,14 @@ impl<M: Machine, T> Group<M, T> {
         let grown = self.journal.end - all.address;
         let is_due = if self.lacks_disk() {
             freed.max(grown) + released > image.max(unit / 32)
+        } else if self.may_have_too_many_blobs() {
+            all.measured_bytes.is_none() || freed.max(grown) + released > (4 * image).max(unit / 32)
         } else if now.at >= all.quiet.1 + IDLE_MS {
             freed + released > (4 * image).max(unit / 32)
         } else {
             freed.max(released) > interval.max(all.live_bytes / 4)
         };
-        (is_due || all.is_wanted || grown + all.work.effort > interval)
+        (is_due || all.is_wanted || all.awaited.is_some() || grown + all.work.effort > interval)
             && self.checkpoint_fits()
             && self.incoming.is_none()
     }

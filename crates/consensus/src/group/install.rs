@@ -15,6 +15,8 @@ use crate::lineage::{Lineage, Prefix};
 use crate::log::Log;
 use crate::{Effect, Event, Fork, Machine, Moves, NodeKey, Now, Written, codec};
 
+const SMALL_STATE_BYTES: u64 = 1 << 20;
+
 pub(super) struct Incoming<L> {
     from: NodeKey,
     head: Head,
@@ -40,9 +42,9 @@ impl<M: Machine, T> Group<M, T> {
         let is_next =
             |it: &mut Incoming<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
         let incoming = match (part, self.incoming.take_if(is_next)) {
-            (Part::BeginFormat1(head), _) if number == 0 => self.expect(from, head, Vec::new(), None),
+            (Part::BeginFormat1(head), _) if number == 0 => self.expect(from, head, Vec::new(), None, now),
             (Part::Begin { head, ancestors, bytes }, _) if number == 0 => {
-                self.expect(from, head, ancestors, Some(bytes))
+                self.expect(from, head, ancestors, Some(bytes), now)
             }
             (Part::Extents(extents), Some(mut incoming)) => {
                 let mut record = Vec::with_capacity(extents.iter().map(|(_, bytes)| bytes.0.len()).sum());
@@ -73,6 +75,7 @@ impl<M: Machine, T> Group<M, T> {
         head: Head,
         ancestors: Vec<Prefix>,
         total: Option<u64>,
+        now: Now,
     ) -> Option<Incoming<M::Loader>> {
         if Some(head.group) < self.id() || self.checkpoints.is_required() {
             return None;
@@ -81,11 +84,11 @@ impl<M: Machine, T> Group<M, T> {
             // It has the rest of an earlier attempt.
             self.clear_journal();
         }
+        let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
+            true => head.index > own.applied && !self.is_contradicted_by(&head),
+            false => self.fork(&head, &ancestors).is_none(),
+        });
         if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
-            let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
-                true => head.index > own.applied && !self.is_contradicted_by(&head),
-                false => self.fork(&head, &ancestors).is_none(),
-            });
             if is_obsolete && self.snapshot_fits(bytes, self.capacity.journal_bytes) {
                 self.discard(Event::Discarded);
             }
@@ -93,6 +96,14 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         self.unfit_snapshot = None;
+        // The new state is probably as large as the old one. A small one is not worth a vote.
+        if is_obsolete
+            && self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
+            && self.may_give_up_vote(&head, now)
+        {
+            self.discard(Event::Discarded);
+            return None;
+        }
         let (loader, address) = (self.machine.loader(), self.journal.end);
         let (moves, bytes, parts, unconfirmed, progress_at) = Default::default();
         Some(Incoming {
@@ -108,6 +119,16 @@ impl<M: Machine, T> Group<M, T> {
             unconfirmed,
             progress_at,
         })
+    }
+
+    /// A replica that drops its state takes a new id. Only a quorum without it can add that.
+    fn may_give_up_vote(&self, head: &Head, now: Now) -> bool {
+        let voters = &head.replicas.voters;
+        let others = self
+            .peers
+            .statuses(now.at)
+            .filter(|it| voters.contains(&it.replica) && !it.is_stuck && !it.is_stopping);
+        2 * others.count() > voters.len()
     }
 
     /// The part of this history that the one of a snapshot lacks.

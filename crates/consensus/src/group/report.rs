@@ -103,6 +103,11 @@ impl<M: Machine, T> Group<M, T> {
         self.engine.as_ref().map_or(0, |engine| engine.applied)
     }
 
+    /// The entry of which only a part is applied.
+    pub fn unfinished(&self) -> Option<u64> {
+        self.progress.is_some().then(|| self.applied() + 1)
+    }
+
     pub fn leader(&self, now: Now) -> Option<NodeKey> {
         let leader = self.engine.as_ref()?.leader()?;
         (!self.is_superseded(now)).then(|| leader.node())

@@ -1,11 +1,15 @@
 //! Shortage of disk space or memory. The user of the group stops adding to the state while a checkpoint still fits, as only a checkpoint
-//! gives the space of the log back.
+//! gives the space of the log back (ADR 0060).
 
 use super::Group;
+use crate::frame::Status;
 use crate::{Capacity, Machine, Now, Shortage};
 
 /// Bytes that stay free while a checkpoint is written.
 const SLACK_BYTES: u64 = 2 << 20;
+/// Blobs are too many if they take this part of the disk, and no more than so many reserves are free. Freeing them takes a checkpoint.
+const BLOBS_SHARE: u64 = 10;
+const EARLY_RESERVES: u64 = 3;
 
 impl<M: Machine, T> Group<M, T> {
     pub fn set_capacity(&mut self, capacity: Capacity) {
@@ -28,6 +32,52 @@ impl<M: Machine, T> Group<M, T> {
         let with_capacity = statuses().filter(|status| !status.lacks_disk && !status.is_stuck).count();
         let has_quorum = 2 * (with_capacity + usize::from(voters.contains(&self.replica))) > voters.len();
         (!has_quorum).then_some(Shortage::Disk(short.replica.node()))
+    }
+
+    /// True during a shortage in which the state must not grow at all.
+    pub fn is_exhausted(&self, now: Now) -> bool {
+        let is_exhausted =
+            |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
+        self.shortage(now).is_some() && (!self.has_reserve() || self.peers.statuses(now.at).any(is_exhausted))
+    }
+
+    /// The resource that the backlogs of the machine are about to use up on some node. Other programs and clients do not cause this.
+    pub fn excess(&self, now: Now) -> Option<Shortage> {
+        let find = |own: bool, of_other: fn(&Status) -> bool| {
+            let other = || self.peers.statuses(now.at).find(|status| of_other(status));
+            own.then_some(self.setup.node).or_else(|| other().map(|status| status.replica.node()))
+        };
+        let disk = || find(self.has_too_many_blobs(), |status| status.has_too_many_blobs).map(Shortage::Disk);
+        find(self.lacks_memory(), |status| status.lacks_memory).map(Shortage::Memory).or_else(disk)
+    }
+
+    /// The least [`Capacity::memory_free`] of all running nodes.
+    pub fn memory_free(&self, now: Now) -> u64 {
+        let others = self.peers.statuses(now.at).filter_map(|status| status.memory_free);
+        others.fold(self.capacity.memory_free, u64::min)
+    }
+
+    pub(super) fn has_reserve(&self) -> bool {
+        let Capacity { disk_free, disk_reserve, memory_free, .. } = self.capacity;
+        disk_free >= disk_reserve - disk_reserve / 4 + self.checkpoint_bytes()
+            && (memory_free > 0 || !self.lacks_memory())
+    }
+
+    /// Only a checkpoint can tell, as many queues may share a blob.
+    pub(super) fn has_too_many_blobs(&self) -> bool {
+        self.checkpoints.measured_bytes > Some(self.capacity.disk_size / BLOBS_SHARE)
+            && self.may_have_too_many_blobs()
+    }
+
+    pub(super) fn may_have_too_many_blobs(&self) -> bool {
+        let Capacity { disk_free, disk_size, disk_reserve, .. } = self.capacity;
+        disk_free < EARLY_RESERVES * disk_reserve + self.checkpoint_bytes()
+            && self.live_bytes_max() > disk_size / BLOBS_SHARE
+    }
+
+    /// The journal has no more bytes of blobs that are needed.
+    pub(super) fn live_bytes_max(&self) -> u64 {
+        self.machine.size().blobs.min(self.checkpoints.live_bytes_max(self.journal.end))
     }
 
     pub(super) fn lacks_disk(&self) -> bool {

@@ -11,12 +11,22 @@ use crate::{Machine, NodeKey, Now, Standing};
 impl<M: Machine, T> Group<M, T> {
     /// The node is about to stop or to leave, or is not any more. Others take over its tasks, see [`Group::is_dispensable`].
     pub fn set_stopping(&mut self, is_stopping: bool) {
+        if is_stopping && !self.is_stopping {
+            self.checkpoints.prepare_stop(self.journal.end);
+        }
         self.is_stopping = is_stopping;
     }
 
     /// True if the others go on without this node as well as they can.
     pub fn is_dispensable(&self, now: Now) -> bool {
         let Some(engine) = &self.engine else { return true };
+        if self.checkpoints.awaited.is_some()
+            && self.checkpoint_fits()
+            && self.incoming.is_none()
+            && !self.is_stuck(now)
+        {
+            return false;
+        }
         // The frames of a node that has started may come before the news that it runs.
         let may_be_back = |node| {
             self.peers.standing(node) == Standing::Down

@@ -406,7 +406,7 @@ export const cluster = {
   "Replication has not begun": "复制尚未开始",
   "Start or upgrade the nodes that the alarm names, or remove them.": "请启动或升级告警中列出的节点，或将其移除。",
   "The memory for sessions is full": "会话内存已满",
-  "The node refuses messages for persistent sessions.": "节点拒绝发给持久会话的消息。",
+  "The largest queues drop or refuse messages.": "最大的队列会丢弃或拒绝消息。",
   "Let the clients take their messages, or end their sessions.": "请让客户端取走消息，或结束它们的会话。",
   "A queue is nearly full": "队列即将写满",
   "A full queue drops its oldest messages or refuses publishers.": "队列满后会丢弃最旧的消息或拒绝发布者。",

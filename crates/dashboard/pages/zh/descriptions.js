@@ -146,6 +146,8 @@ export const descriptions = {
   "Maximum number of messages in the queue of an absent or slow client; 0 is no limit.":
     "离线或慢速客户端的队列长度上限；0 表示不限。",
   "Maximum size of the messages in that queue; 0 is no limit.": "该队列中消息的总大小上限；0 表示不限。",
+  "Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.":
+    "`quorum` 会话的队列中 QoS 0 消息的最大数量；0 表示不限。超出时丢弃最旧的消息。",
   "Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.":
     "队列已满时的处理方式：丢弃最旧的消息，或拒绝发布者。只有 `quorum` 会话可以拒绝。",
   "Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered first.":

@@ -163,7 +163,8 @@ impl Host {
                 Shortage::Memory(node) => (MEMORY_FULL, node, "memory (node.max_memory)"),
             };
             let message = format!(
-                "This node refuses messages for persistent sessions, as the {what} of {} is nearly full. Clients can still take theirs. \
+                "The {what} of {} is nearly full. So the largest queues lose their oldest messages or refuse new ones (mqueue_overflow), \
+                 and if that is not enough, this node refuses all messages for persistent sessions. Clients can still take theirs. \
                  Make room there, or end the sessions with the longest queues",
                 view.name(node)
             );

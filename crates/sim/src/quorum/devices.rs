@@ -199,7 +199,8 @@ impl Run<'_> {
         if is_limited && self.phase == Phase::Recovery {
             self.checks.queue_limit.note(now);
         }
-        let zone = self.plan.zone(settings.durability, is_limited.then_some(self.plan.queue_limit));
+        let audience = if let Role::Subscriber(audience) = role { Some(audience) } else { None };
+        let zone = self.plan.zone(settings.durability, audience);
         let device = &mut self.devices[n];
         (device.connected_at, device.is_announced) = (now, false);
         self.world.open(host, zone, |attempt| device.client.connect(attempt, host, false));
@@ -366,8 +367,11 @@ impl Run<'_> {
         self.judge(duplicates::is_first(&self.history, audience, number));
         if !self.history.message(number).receivers.contains(&audience) {
             self.history.message_mut(payload).receivers.push(audience);
-            let verdict = self.checks.order.delivered(&self.history, audience, number);
-            self.judge(verdict);
+            // A shortened queue may have dropped the first copy of a message that its publisher has repeated.
+            if !self.plan.drops_in_shortage(audience) || !self.troubles.was_short() {
+                let verdict = self.checks.order.delivered(&self.history, audience, number);
+                self.judge(verdict);
+            }
         }
     }
 
@@ -386,7 +390,7 @@ impl Run<'_> {
         self.history.counts.refusals += 1;
         let is_own_fault = device.abandoned.is_recent(now)
             || (device.role == Role::Feeder && self.plan.queue_limit.overflow == Overflow::Refuse)
-            || (device.role == Role::Broadcaster && self.troubles.backlog.is_recent(now));
+            || (device.role == Role::Broadcaster && self.plan.replication.memory_max.is_some());
         let refusal = Refusal { client: &device.client.id, host, is_own_fault, what };
         self.troubles.update(self.world, false);
         self.judge(refusals::has_cause(&refusal, &self.plan, &self.troubles, now));

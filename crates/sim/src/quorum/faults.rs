@@ -141,7 +141,7 @@ impl Run<'_> {
             self.take_timer(timer);
         }
         for n in 0..self.plan.hosts {
-            // A broadcast that stalls a node is refused and then repeated, without end. So applying is quick from now on.
+            // The crowd takes all its messages now, within the time limit of a run. So applying is quick from now on.
             let Host { replication, process, .. } = &mut self.world.hosts[n];
             let running =
                 process.iter_mut().flat_map(|process| &mut process.replicated).map(|own| &mut own.settings);

@@ -9,6 +9,7 @@ use config::Overflow;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use super::history::Audience;
 use crate::process::Host;
 use crate::replicated::Replication;
 use crate::seeds::{QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_STORIES, WITH_SINK};
@@ -155,12 +156,25 @@ impl Plan {
         }
     }
 
-    pub fn zone(&self, session_durability: SessionDurability, limit: Option<QueueLimit>) -> Arc<Zone> {
+    /// In a run whose memory may be short, all other subscribers have `refuse`. So they must lose nothing.
+    pub fn drops_in_shortage(&self, audience: Audience) -> bool {
+        match audience {
+            Audience::Limited => self.queue_limit.overflow == Overflow::DropOldest,
+            other => matches!(other, Audience::Crowd(_)),
+        }
+    }
+
+    /// `audience` is that of a subscriber.
+    pub fn zone(&self, session_durability: SessionDurability, audience: Option<Audience>) -> Arc<Zone> {
+        let limit = (audience == Some(Audience::Limited)).then_some(self.queue_limit);
+        let keeps_all = (self.has_stories || self.replication.memory_max.is_some())
+            && !audience.is_some_and(|it| self.drops_in_shortage(it));
+        let overflow = if keeps_all { Overflow::Refuse } else { Overflow::DropOldest };
         Arc::new(Zone {
             session_durability,
             session_quorum_wait: Duration::from_millis(self.quorum_wait),
             max_mqueue_len: limit.map(|limit| limit.len),
-            mqueue_overflow: limit.map_or(Overflow::DropOldest, |limit| limit.overflow),
+            mqueue_overflow: limit.map_or(overflow, |limit| limit.overflow),
             max_inflight: Some(4),
             ..Zone::default()
         })

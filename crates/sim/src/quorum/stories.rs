@@ -185,7 +185,7 @@ impl Run<'_> {
     fn run_short(&mut self, n: usize) {
         self.run_until("a message waits", |run| run.metrics(n).is_some_and(|metrics| metrics.queued > 0));
         let short = [
-            Capacity { backlog_max: Some(0), ..Capacity::default() },
+            Capacity { backlog_max: Some(0), memory_free: 0, ..Capacity::default() },
             Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() },
         ];
         for capacity in [short[self.world.rng.random_range(0..2)], Capacity::default()] {

@@ -101,6 +101,10 @@ impl Troubles {
         }
     }
 
+    pub fn was_short(&self) -> bool {
+        self.shortage.since(0) || self.backlog.since(0)
+    }
+
     /// True if a node may have lacked a quorum, or the space for a request, since that time.
     pub fn any_since(&self, time: u64) -> bool {
         let others =

@@ -80,11 +80,12 @@ impl DelayedCopies {
     }
 
     /// Adds the copies to the size of the other state.
-    pub fn add_to(&self, Size { image, blobs, backlog }: Size) -> Size {
+    pub fn add_to(&self, Size { image, blobs, backlog, memory }: Size) -> Size {
         Size {
             image: image + self.count * IMAGE_BYTES,
             blobs: blobs + self.bytes,
             backlog: backlog + self.count * MEMORY_BYTES,
+            memory: memory + self.count * MEMORY_BYTES,
         }
     }
 

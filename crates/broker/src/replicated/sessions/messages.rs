@@ -91,10 +91,36 @@ impl Sessions {
 
     /// Removes messages that have reached their client, by their packet identifiers.
     pub(super) fn remove_taken(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
-        self.take(slot, |queue| ids.for_each(|id| queue.remove(id)));
+        let (renumbers, mut has_moved) = (self.has_rules_3(), false);
+        self.take(slot, |queue| {
+            for id in ids {
+                has_moved |=
+                    queue.remove(id).is_some_and(|position| renumbers && queue.renumber_before(position));
+            }
+        });
+        self.tell_moved(has_moved.then_some(slot));
     }
 
-    pub(super) fn take(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
+    /// Removes the messages of QoS 0 that a connection has sent before a position.
+    pub(super) fn remove_passed(&mut self, slot: u32, end: u64) {
+        let (renumbers, mut has_moved) = (self.has_rules_3(), false);
+        self.take(slot, |queue| {
+            queue.remove_qos0(end);
+            has_moved = renumbers && queue.renumber_before(end.min(queue.handed));
+        });
+        self.tell_moved(has_moved.then_some(slot));
+    }
+
+    fn tell_moved(&mut self, slot: Option<u32>) {
+        self.work.has_new_rules |= slot.is_some();
+        if let Some(session) = slot.map(|slot| &self.table[slot])
+            && let Some(address) = session.address_at(self.at.own)
+        {
+            self.tell(address.shard, Notice::Moved(address, session.queue.handed));
+        }
+    }
+
+    fn take(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
         let time = self.has_current_rules().then_some(self.at.time);
         self.change_queue(slot, |editor| {
             let before = editor.queue.len();

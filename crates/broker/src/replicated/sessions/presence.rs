@@ -67,6 +67,10 @@ impl Sessions {
             (session.rules, session.facts, session.will) =
                 (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
         });
+        if self.has_rules_3() {
+            // The queue may have dropped a whole round of packet identifiers meanwhile.
+            self.work.has_new_rules |= self.table[slot].queue.renumber_before(u64::MAX);
+        }
         let session @ Session { created_at, subscriptions, awaiting_rel, queue, .. } = &self.table[slot];
         Answer::Attached(Box::new(Attached {
             handle: Handle { slot, attachment },

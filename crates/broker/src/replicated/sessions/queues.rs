@@ -8,14 +8,17 @@ use consensus::Blob;
 use super::Sessions;
 use crate::DropReason;
 use crate::replicated::item::{Arrival, Delivery, Item};
-use crate::replicated::notice::Notice;
+use crate::replicated::notice::{Notice, UNREAD_DROPS_MAX};
 use crate::replicated::queue::{Flow, Limits, Queue};
-use crate::replicated::request::Address;
+use crate::replicated::request::{Address, Amount};
+use crate::replicated::session::Session;
 use crate::replicated::walk::Owner;
 use crate::routes::shared;
 
 /// A queue is crowded from this percentage of its limit in bytes on.
 const CROWDED_PERCENT: u64 = 75;
+/// See [`Sessions::SLICE`].
+const DROPS_PER_STEP: u64 = 8;
 
 /// A queue during a change.
 pub(super) struct Editor<'a> {
@@ -70,7 +73,8 @@ impl Sessions {
     /// Changes the queue of a session. Then its connection gets what it may have, and the rest is cut to the limits.
     pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut Editor<'_>) -> R) -> R {
         let mut reported = self.reports_drops().then(Vec::new);
-        let (is_current, session) = (self.has_current_rules(), &mut self.table[slot]);
+        let (is_current, limits_qos0, session) =
+            (self.has_current_rules(), self.has_rules_3(), &mut self.table[slot]);
         let (is_attached, time) = (session.is_attached(), self.at.time);
         let flow_of = |queue: &Queue| match (is_attached, is_current) {
             (false, _) => Flow::Stopped,
@@ -81,7 +85,7 @@ impl Sessions {
             session.queue.limits = session.limits();
         }
         let (before, had_backlog) = (Fill::of(&session.queue), session.queue.backlog.len > 0);
-        let address = session.address_at(self.at.own);
+        let (address, earlier_qos0) = (session.address_at(self.at.own), session.queue.backlog.qos0);
         let to =
             address.and_then(|address| Some((address, self.notices.get_mut(usize::from(address.shard))?)));
         let mut editor =
@@ -100,7 +104,10 @@ impl Sessions {
         let dropped = match u64::from(session.rules.queue_max) {
             _ if queue.backlog.len == 0 => 0,
             _ if is_current => {
-                queue.free_capacity(count, bytes, |item| reported.iter_mut().for_each(|all| all.push(item)))
+                let mut report = |item| reported.iter_mut().for_each(|all| all.push(item));
+                let of_qos0 =
+                    if limits_qos0 && count > 0 { queue.limit_qos0(earlier_qos0, &mut report) } else { 0 };
+                of_qos0 + queue.free_capacity(count, bytes, report)
             }
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
@@ -124,7 +131,7 @@ impl Sessions {
     pub(super) fn change_work_queue<R>(&mut self, key: &str, change: impl FnOnce(&mut Editor<'_>) -> R) -> R {
         let (key, mut queue) =
             self.work_queues.remove_entry(key).unwrap_or_else(|| (key.into(), Queue::default()));
-        let before = Fill::of(&queue);
+        let (before, earlier_qos0) = (Fill::of(&queue), queue.backlog.qos0);
         queue.limits = self.filters.groups.get(&key).map_or(Limits::default(), |members| {
             let limits = self.table[members.nth(0).session()].limits();
             Limits { count: limits.count * u64::from(members.count().members), ..limits }
@@ -133,12 +140,32 @@ impl Sessions {
         queue.next = 0;
         let mut editor = Editor { queue: &mut queue, flow: Flow::Stopped, to: None, published: (0, 0) };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
-        let (dropped, after) = (queue.free_capacity(count, bytes, drop), Fill::of(&queue));
+        let of_qos0 = if self.has_rules_3() && count > 0 { queue.limit_qos0(earlier_qos0, drop) } else { 0 };
+        let (dropped, after) = (of_qos0 + queue.free_capacity(count, bytes, drop), Fill::of(&queue));
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
         }
         self.account(&Owner::Group(key), before, after, dropped);
         result
+    }
+
+    pub(super) fn shorten(&mut self, slot: u32, most: Amount) {
+        if self.table.pages.get(slot).is_none_or(Session::is_buffer) {
+            return;
+        }
+        let (mut items, reported_max) = (Vec::new(), if self.reports_drops() { UNREAD_DROPS_MAX } else { 0 });
+        let report = |item| items.extend((items.len() < reported_max).then_some(item));
+        let dropped = self.change_queue(slot, |editor| editor.queue.shorten(most, report));
+        self.table[slot].dropped = self.table[slot].dropped.saturating_add(dropped as u32);
+        self.count_drops(&Owner::Session(slot), DropReason::Shortened, dropped);
+        self.report_drops(slot, items, DropReason::Shortened);
+        self.spend(dropped / DROPS_PER_STEP);
+    }
+
+    pub(super) fn shorten_work_queue(&mut self, key: &str, most: Amount) {
+        let dropped = self.change_work_queue(key, |editor| editor.queue.shorten(most, drop));
+        self.count_drops(&Owner::Group(key.into()), DropReason::Shortened, dropped);
+        self.spend(dropped / DROPS_PER_STEP);
     }
 
     /// Adds the items of an image.
@@ -161,17 +188,25 @@ impl Sessions {
     pub(super) fn account(&mut self, owner: &Owner, before: Fill, after: Fill, dropped: u64) {
         (self.queued, self.queued_bytes) =
             (self.queued + after.len - before.len, self.queued_bytes + after.bytes - before.bytes);
+        self.used_queues = self.used_queues + u64::from(after.len > 0) - u64::from(before.len > 0);
         self.work.freed += before.bytes.saturating_sub(after.bytes);
         if (before.is_crowded, before.is_full) != (after.is_crowded, after.is_full) {
             self.mark(owner, after);
         }
-        // Every node drops them, and one reports it.
-        if dropped > 0
-            && let Some((name, _)) =
-                owner.find(&self.table.pages, &self.work_queues).filter(|_| self.at.is_author)
-        {
+        self.count_drops(owner, DropReason::QueueFull, dropped);
+    }
+
+    /// Every node drops them, and one reports it.
+    #[inline]
+    fn count_drops(&mut self, owner: &Owner, reason: DropReason, dropped: u64) {
+        self.work.has_new_rules |= dropped > 0;
+        if dropped > 0 && self.at.is_author {
+            let name = match owner {
+                Owner::Session(slot) => &*self.table[*slot].id,
+                Owner::Group(key) => key,
+            };
             self.dropped += dropped;
-            self.drops.add(name, DropReason::QueueFull, dropped);
+            self.drops.add(name, reason, dropped);
         }
     }
 

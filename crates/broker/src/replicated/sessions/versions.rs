@@ -1,5 +1,6 @@
-//! The two versions of the rules. The rules of format 1 hold while any member runs a release that has no others, and then the state has
+//! The versions of the rules. The rules of format 1 hold while any member runs a release that has no others, and then the state has
 //! nothing that such a member lacks. The current ones add the [`Extension`]s, windows, limits in bytes and work queues.
+//! Rules 3 have the same shape of the state, and only do more: they shorten queues, and renumber messages that stay in flight (ADR 0060).
 
 use consensus::{FORMAT_2_RULES, NodeKey};
 
@@ -9,7 +10,13 @@ use crate::replicated::pace::Pace;
 use crate::replicated::request::{Extension, Request};
 use crate::replicated::run::Requests;
 
+pub(super) const RULES_3: u8 = 3;
+
 impl Sessions {
+    pub(in crate::replicated) fn has_rules_3(&self) -> bool {
+        self.counters.rules >= RULES_3
+    }
+
     pub fn has_current_rules(&self) -> bool {
         self.counters.rules >= FORMAT_2_RULES
     }
@@ -57,7 +64,7 @@ impl Sessions {
             _ if !self.has_current_rules() => {}
             Extension::Passed(handle, end) => {
                 if let Some(slot) = self.held(from, handle) {
-                    self.take(slot, |queue| queue.remove_qos0(end));
+                    self.remove_passed(slot, end);
                 }
             }
             Extension::Imported(message, recipients) => {
@@ -92,7 +99,12 @@ impl Sessions {
             Extension::Delayed(request) => self.change_delayed(from, request, others.whole),
             Extension::Buffer(id, request) => self.change_buffer(from, id, request),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
-            Extension::Abandon(_) | Extension::Expire(_) => {}
+            Extension::Shorten(slot, most) if self.has_rules_3() => self.shorten(slot, most),
+            Extension::ShortenGroup(key, most) if self.has_rules_3() => self.shorten_work_queue(key, most),
+            Extension::Abandon(_)
+            | Extension::Expire(_)
+            | Extension::Shorten(..)
+            | Extension::ShortenGroup(..) => {}
         }
     }
 

@@ -10,6 +10,7 @@ mod limits;
 mod members;
 mod merging;
 mod sessions;
+mod shortages;
 mod splits;
 mod stopping;
 mod time;

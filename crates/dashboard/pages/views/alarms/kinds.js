@@ -43,13 +43,13 @@ function kinds() {
     },
     sessions_memory_full: {
       title: t("The memory for sessions is full"),
-      text: t("The node refuses messages for persistent sessions."),
+      text: t("The largest queues drop or refuse messages."),
       todo: t("Let the clients take their messages, or end their sessions."),
       more: clients,
     },
     sessions_disk_full: {
       title: t("The disk for sessions is full"),
-      text: t("The node refuses messages for persistent sessions."),
+      text: t("The largest queues drop or refuse messages."),
       todo: t("Free some space. The node goes on by itself."),
       more: clients,
     },

@@ -58,7 +58,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub fn new(segments: Segments, data_dir: &Path, state: Arc<Mutex<DiskState>>) -> Writer {
-        let writer = Writer {
+        let mut writer = Writer {
             segments,
             data_dir: data_dir.to_owned(),
             state,
@@ -67,7 +67,7 @@ impl Writer {
             has_synced: false,
             has_appended: false,
         };
-        writer.measure();
+        writer.segments.fit_into(writer.measure().disk_size);
         writer
     }
 
@@ -135,6 +135,7 @@ impl Writer {
         let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
         let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| Capacity {
             disk_free: disk.f_bavail * disk.f_frsize + ballast,
+            disk_size: disk.f_blocks * disk.f_frsize,
             disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10),
             ..Capacity::default()
         });

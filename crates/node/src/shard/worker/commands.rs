@@ -62,8 +62,9 @@ impl Worker {
             ShardCommand::BatchReviewed(result) => self.resume_batch(*result),
             ShardCommand::Reviewed(result) => self.end_reviews(|all| all.close(result.0, result.1), now),
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
-                let refuses =
-                    |message: &Message| (is_behind || shard.is_log_short()) && shard.is_for_log(message, fx);
+                let refuses = |message: &Message| {
+                    (is_behind && shard.is_for_log(message, fx)) || shard.lacks_capacity_for(message, fx)
+                };
                 answer(reply, messages.into_iter().partition(refuses));
             }
             ShardCommand::Metrics(reply) => {
@@ -218,16 +219,15 @@ impl Worker {
         admission: Admission,
     ) -> Option<oneshot::Receiver<()>> {
         if admission == Admission::New
-            && messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
+            && (messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
+                || self.shard.are_too_heavy(messages, &self.effects))
         {
             return None;
         }
         let has_capacity = self.has_capacity()
             && !messages.iter().any(|message| self.meets_blocked_buffer(message, admission))
             && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
-            && !messages
-                .iter()
-                .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
+            && !messages.iter().any(|message| self.shard.lacks_capacity_for(message, &self.effects));
         let (reply, logged) = has_capacity.then(oneshot::channel)?;
         self.publish_with_receipt(messages, admission, reply);
         Some(logged)

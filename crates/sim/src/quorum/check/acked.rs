@@ -3,7 +3,8 @@
 use config::Overflow;
 
 use crate::quorum::history::{Audience, History};
-use crate::quorum::plan::QueueLimit;
+use crate::quorum::plan::Plan;
+use crate::quorum::troubles::Troubles;
 use crate::violation::{Verdict, require};
 
 pub fn matches(history: &History, audience: Audience, number: u64, topic: &str) -> Verdict {
@@ -13,9 +14,10 @@ pub fn matches(history: &History, audience: Audience, number: u64, topic: &str) 
     })
 }
 
-/// A queue that drops its oldest messages owes only its newest ones, and a merge puts old ones behind them. `delayed.rs` checks the
-/// delayed messages.
-pub fn all_arrived(history: &History, limit: QueueLimit) -> Verdict {
+/// A queue that drops its oldest messages owes only its newest ones, and a merge puts old ones behind them. A shortage may shorten
+/// it. `delayed.rs` checks the delayed messages.
+pub fn all_arrived(history: &History, plan: &Plan, troubles: &Troubles) -> Verdict {
+    let limit = plan.queue_limit;
     let mut limited = history
         .messages
         .iter()
@@ -29,8 +31,8 @@ pub fn all_arrived(history: &History, limit: QueueLimit) -> Verdict {
     let has_imports = limit.overflow == Overflow::DropOldest && history.forks.any_since(0);
     for (number, message) in history.acknowledged().filter(|(_, message)| message.delay.is_none()) {
         for audience in history.audiences.iter().filter(|audience| audience.wants(&message.topic)) {
-            let may_be_dropped =
-                *audience == Audience::Limited && (Some(number) <= last_dropped || has_imports);
+            let is_cut = *audience == Audience::Limited && (Some(number) <= last_dropped || has_imports);
+            let may_be_dropped = is_cut || (plan.drops_in_shortage(*audience) && troubles.was_short());
             require(may_be_dropped || message.receivers.contains(audience), "acked", || {
                 format!("message {number} to {} never reached {audience:?}", message.topic)
             })?;

@@ -3,7 +3,7 @@
 use crate::violation::{Verdict, require};
 use crate::world::World;
 
-pub const NAME: &str = "memory";
+const NAME: &str = "memory";
 
 pub fn is_within_limit(world: &World) -> Verdict {
     world.hosts.iter().enumerate().try_for_each(|(n, host)| {

@@ -11,9 +11,9 @@ use crate::violation::{Verdict, require};
 const NAME: &str = "refusals";
 /// The other one of two nodes is away.
 pub const BY_SURVIVOR: &str = "refusals-by-survivor";
-pub const FOR_SLOW_DISKS: &str = "refusals-for-slow-disks";
+const FOR_SLOW_DISKS: &str = "refusals-for-slow-disks";
 /// The node applies a message to many sessions.
-pub const FOR_BROADCAST: &str = "refusals-for-broadcast";
+const FOR_BROADCAST: &str = "refusals-for-broadcast";
 /// The queues of other clients fill the memory.
 pub const FOR_BACKLOG: &str = "refusals-for-backlog";
 
@@ -39,8 +39,8 @@ pub fn has_cause(refusal: &Refusal<'_>, plan: &Plan, troubles: &Troubles, now: u
     let is_full = troubles.shortage.is_recent(now) || troubles.full_buffer.is_recent(now);
     let circumstances = [
         (impaired == 1 && plan.is_pair, BY_SURVIVOR),
-        (troubles.slow_disk.is_recent(now), FOR_SLOW_DISKS),
         (troubles.backlog.is_recent(now), FOR_BACKLOG),
+        (troubles.slow_disk.is_recent(now), FOR_SLOW_DISKS),
         (troubles.broadcast.is_recent(now), FOR_BROADCAST),
     ];
     let name = circumstances.into_iter().find(|(applies, _)| *applies).map_or(NAME, |(_, name)| name);

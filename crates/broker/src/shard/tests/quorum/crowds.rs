@@ -39,3 +39,59 @@ fn a_node_that_is_killed_in_the_middle_of_a_broadcast_queues_it_once() {
     nodes.is_healthy();
     assert!(nodes.iter().all(|node| node.replica().queued == 30));
 }
+
+#[test]
+fn a_suback_waits_for_a_node_that_has_applied_only_a_part_of_its_entry() {
+    let nodes = quorum_with(3, |config| config.shards = 1);
+    nodes[2].configure(|config| config.slice = 1);
+    nodes[2].stop();
+    nodes[2].start();
+    nodes.is_healthy();
+    crowd(&nodes[0], 100);
+    // A shard reads its connections in the order of their age.
+    let (mut first, mut broadcaster) = (device(&nodes[1], "first"), nodes[1].client("broadcaster"));
+    let (mut second, mut publisher) = (device(&nodes[1], "second"), nodes[2].client("publisher"));
+    nodes.wait(1_000);
+    nodes[1].freeze();
+    first.send_subscribe("a", 1);
+    broadcaster.send_publish("all", "between", 1);
+    second.send_subscribe("b", 1);
+    nodes[1].thaw();
+    assert!(matches!(second.packet(), Packet::Suback(..)));
+    publisher.publish("b", "arrives", 1);
+    assert_eq!(second.message().text, "arrives");
+}
+
+/// Returns the reason codes of so many messages, which a publisher sends without waiting.
+fn broadcast(node: &Node, id: &str, count: u32) -> impl FnOnce() -> Vec<Reason> + use<> {
+    let mut publisher = node.client(id);
+    let ids: Vec<u16> = (1..=count).map(|n| publisher.send_publish("all", &n.to_string(), 1)).collect();
+    move || ids.into_iter().map(|id| publisher.answer(id)).collect()
+}
+
+#[test]
+fn a_publisher_of_many_broadcasts_is_slowed_and_others_wait_for_few_of_them() {
+    let nodes = quorum_with(3, |config| config.slice = 4);
+    crowd(&nodes[0], 60);
+    absent(&nodes[0], "device", "t", 1);
+    let answers = broadcast(&nodes[1], "publisher", 500);
+    let began = nodes.now();
+    nodes[1].client("other").publish("t", "urgent", 1);
+    assert!(nodes.now() - began < 100, "{} ms", nodes.now() - began);
+    assert_eq!(answers(), [Reason::Success; 500]);
+    gets_each_once(&mut resumed(&nodes[2], "crowd-7"), 1..=500);
+}
+
+#[test]
+fn broadcasts_are_queued_or_refused_within_the_memory_of_the_smallest_node() {
+    let nodes =
+        quorum_with(3, |config| (config.slice, config.zone.mqueue_overflow) = (64, config::Overflow::Refuse));
+    crowd(&nodes[0], 60);
+    nodes[2].limit_memory(60_000);
+    nodes.wait(500);
+    let answers = broadcast(&nodes[1], "publisher", 500)();
+    let taken = answers.iter().filter(|reason| **reason == Reason::Success).count() as u64;
+    assert!((50..=100).contains(&taken), "{taken} were taken");
+    nodes.wait(1_000);
+    assert_eq!(nodes[2].replica().queued, 60 * taken);
+}

@@ -69,6 +69,26 @@ fn a_full_queue_refuses_the_publishers_of_its_topics_on_all_nodes_until_it_has_r
 }
 
 #[test]
+fn a_message_that_is_never_acknowledged_does_not_stop_its_consumer() {
+    let node = &quorum(1)[0];
+    let (mut consumer, mut publisher) = (device(node, "device"), node.client("publisher"));
+    consumer.subscribe("t", 1).acknowledge_by_hand();
+    publisher.publish("t", "poison", 1);
+    let poison = consumer.message();
+    for first in (0..70_000).step_by(250) {
+        assert_eq!(publisher.publish_burst("t", first..=first + 249), [Reason::Success; 250]);
+        for number in first..first + 250 {
+            let message = consumer.message();
+            assert!(message.text == number.to_string() && message.id != poison.id, "{message:?}");
+            consumer.ack(AckKind::Puback, message.id);
+        }
+    }
+    consumer.close();
+    let again = resumed(node, "device").message();
+    assert_eq!((again.text, again.id, again.dup), (poison.text, poison.id, true));
+}
+
+#[test]
 fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
     let policy = QueueLimit { messages: Some(100), bytes: Some(64 << 20) };
     let node = &quorum_with(1, |config| config.zone.force_shutdown_policy = policy)[0];

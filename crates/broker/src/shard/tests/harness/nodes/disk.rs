@@ -39,6 +39,8 @@ pub(super) struct Disk {
     pub is_held: bool,
     /// `None`: no limit.
     pub size: Option<u64>,
+    /// Of other programs.
+    pub foreign_bytes: u64,
     waiting: Vec<Job>,
     /// The batch that is being synced, and the time at which that began.
     batch: Option<(Vec<Job>, u64)>,
@@ -61,8 +63,9 @@ impl Disk {
         let journal_bytes = self.journal.size();
         let Some(size) = self.size else { return Capacity { journal_bytes, ..Capacity::default() } };
         let used = journal_bytes + self.set_aside.iter().map(|(journal, _)| journal.size()).sum::<u64>();
-        let (disk_free, disk_reserve) = (size.saturating_sub(used), size / RESERVE_SHARE);
-        Capacity { disk_free, disk_reserve, journal_bytes, ..Capacity::default() }
+        let (disk_free, disk_reserve) =
+            (size.saturating_sub(used + self.foreign_bytes), size / RESERVE_SHARE);
+        Capacity { disk_free, disk_size: size, disk_reserve, journal_bytes, ..Capacity::default() }
     }
 
     /// Does the jobs whose time has come.

@@ -1,6 +1,6 @@
 //! One node beside its shards: its replica, its disk and its clock. The turns are those of `node/shard/worker/replicating.rs`.
 
-use consensus::{Blob, Capacity, Effect, Event, NodeKey, Read};
+use consensus::{Blob, Capacity, Effect, Event, Machine, NodeKey, Read};
 use mqtt::{Now, Reason};
 
 use super::config::Config;
@@ -43,7 +43,7 @@ pub(super) struct Host {
     /// Grows with each start and each change of its cluster.
     pub run: u64,
     pub clock_ahead_ms: u64,
-    /// See [`Capacity::backlog_max`].
+    /// See [`Capacity::backlog_max`]. Twice as much is all the memory.
     pub backlog_max: Option<u64>,
     pub disk: Disk,
     pub links: Links,
@@ -195,8 +195,10 @@ impl World {
         if host.wake_at.is_none_or(|at| at > now) {
             return false;
         }
-        let (clock, capacity) =
-            (host.clock(now), Capacity { backlog_max: host.backlog_max, ..host.disk.capacity() });
+        let used = host.replica.as_ref().map_or(0, |replica| replica.sessions().size().backlog);
+        let memory_free = host.backlog_max.map_or(u64::MAX, |max| (2 * max).saturating_sub(used));
+        let capacity = Capacity { backlog_max: host.backlog_max, memory_free, ..host.disk.capacity() };
+        let clock = host.clock(now);
         let replica = host.replica_mut();
         replica.set_capacity(capacity);
         let output = replica.turn(clock);

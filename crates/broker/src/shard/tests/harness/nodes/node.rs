@@ -137,7 +137,14 @@ impl Node {
 
     /// Sets the size of the disk, of which a tenth stays free.
     pub fn limit_disk(&self, bytes: u64) {
-        self.change(|host| host.disk.size = Some(bytes));
+        self.change(|host| (host.disk.size, host.disk.foreign_bytes) = (Some(bytes), 0));
+    }
+
+    /// Lets another program take nearly all of a large disk, until [`Node::limit_disk`].
+    pub fn fill_disk(&self) {
+        self.change(|host| {
+            (host.disk.size, host.disk.foreign_bytes) = (Some(1 << 30), (1 << 30) - (8 << 20))
+        });
     }
 
     pub fn journal_has(&self, text: &str) -> bool {

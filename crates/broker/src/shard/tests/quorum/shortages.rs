@@ -1,0 +1,138 @@
+//! A shortage of memory or disk falls on the largest queues.
+
+use config::Overflow;
+
+use super::*;
+use crate::DropReason;
+
+/// A cluster with a connected consumer of `live`, and an absent one of `t` with three messages.
+fn with_good_neighbours(overflow: Overflow) -> (Cluster, Client) {
+    let nodes =
+        quorum_with(3, |config| (config.zone.mqueue_overflow, config.log_bytes) = (overflow, 1 << 20));
+    absent(&nodes[0], "small", "t", 1);
+    publish(&nodes[0], 1..=3);
+    let mut live = device(&nodes[2], "live");
+    live.subscribe("live", 1);
+    (nodes, live)
+}
+
+fn are_served(nodes: &Cluster, mut live: Client) {
+    nodes[1].client("publisher").publish("live", "arrives", 1);
+    assert_eq!(live.message().text, "arrives");
+    publish(&nodes[1], 4..=4);
+    gets(&nodes[0], &mut resumed(&nodes[0], "small"), 1..=4);
+}
+
+fn shortened(nodes: &Cluster) -> u64 {
+    nodes.iter().map(|node| node.dropped(DropReason::Shortened)).sum()
+}
+
+#[test]
+fn abandoned_sessions_lose_their_oldest_messages_when_memory_is_short() {
+    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    (0..5).for_each(|n| absent(&nodes[0], &format!("abandoned-{n}"), "readings", 1));
+    nodes[2].limit_memory(100_000);
+    let mut publisher = nodes[1].client("sensor");
+    (1..=4_000).for_each(|number| publisher.publish("readings", &number.to_string(), 1));
+    nodes.wait(500);
+    let kept = (nodes[0].replica().queued - 3) / 5;
+    assert!((500..=1_000).contains(&kept), "{kept}");
+    assert_eq!(shortened(&nodes), 5 * (4_000 - kept));
+    are_served(&nodes, live);
+    gets_each_once(&mut resumed(&nodes[1], "abandoned-3"), 4_001 - kept as u32..=4_000);
+}
+
+#[test]
+fn an_absent_consumer_loses_its_oldest_messages_when_the_disk_is_short() {
+    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    absent(&nodes[0], "away", "large", 1);
+    nodes.iter().for_each(|node| node.limit_disk(20_000_000));
+    let mut publisher = nodes[1].client("camera");
+    for number in 1..=300 {
+        publisher.publish("large", &large(number), 1);
+        nodes.wait(20);
+    }
+    let dropped = shortened(&nodes) as u32;
+    assert!((200..270).contains(&dropped), "{dropped}");
+    are_served(&nodes, live);
+    gets_large(&mut resumed(&nodes[2], "away"), dropped + 1..=300);
+}
+
+#[test]
+fn with_refuse_only_messages_for_the_large_backlog_are_refused() {
+    let (nodes, live) = with_good_neighbours(Overflow::Refuse);
+    absent(&nodes[0], "hoarder", "readings", 1);
+    nodes[2].limit_memory(20_000);
+    let mut publisher = nodes[1].client("sensor");
+    let taken = (1..10_000)
+        .take_while(|n| publisher.try_publish("readings", &n.to_string(), 1) == Reason::Success)
+        .count();
+    nodes.wait(20_000);
+    assert!(nodes[1].replica().group.shortage.is_some() && shortened(&nodes) == 0);
+    are_served(&nodes, live);
+    gets_each_once(&mut resumed(&nodes[1], "hoarder"), 1..=taken as u32);
+}
+
+#[test]
+fn a_disk_that_another_program_fills_shortens_no_queue() {
+    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    nodes[1].fill_disk();
+    nodes.wait(20_000);
+    assert_eq!(nodes[1].client("publisher").try_publish("t", "refused", 1), Reason::QuotaExceeded);
+    nodes[1].limit_disk(1 << 30);
+    nodes.wait(500);
+    are_served(&nodes, live);
+}
+
+#[test]
+fn messages_of_qos_0_go_first() {
+    let (nodes, live) = with_good_neighbours(Overflow::DropOldest);
+    absent(&nodes[0], "abandoned", "readings", 1);
+    let mut publisher = nodes[0].client("sensor");
+    for number in 1..=300 {
+        (0..4).for_each(|_| publisher.publish("readings", "unimportant", 0));
+        publisher.publish("readings", &number.to_string(), 1);
+    }
+    nodes[2].limit_memory(20_000);
+    nodes.wait(20_000);
+    assert_eq!(shortened(&nodes), 1_200);
+    are_served(&nodes, live);
+    gets_each_once(&mut resumed(&nodes[1], "abandoned"), 1..=300);
+}
+
+#[test]
+fn messages_of_qos_0_have_a_limit_of_their_own() {
+    let node = &quorum_with(1, |config| config.zone.max_mqueue_qos0_len = Some(16))[0];
+    absent(node, "device", "t", 1);
+    let mut publisher = node.client("publisher");
+    publisher.publish("t", "important", 1);
+    (1..=100).for_each(|number| publisher.publish("t", &number.to_string(), 0));
+    publisher.publish("t", "end", 1);
+    let lines = resumed(node, "device").lines_until("end");
+    assert!((15..=17).contains(&lines.len()), "{lines:?}");
+    assert_eq!([&lines[0], &lines[lines.len() - 1]], ["t important", "t 100"]);
+    assert_eq!(node.dropped(DropReason::QueueFull), 101 - lines.len() as u64);
+}
+
+#[test]
+fn a_node_that_returns_drops_its_outdated_state_if_two_do_not_fit_into_its_memory() {
+    let nodes = quorum_with(3, |config| {
+        (config.log_bytes, config.zone.mqueue_overflow) = (100_000, Overflow::Refuse)
+    });
+    (0..12).for_each(|n| absent(&nodes[0], &format!("away-{n}"), "readings", 1));
+    let mut publisher = nodes[0].client("sensor");
+    (0..20).for_each(|_| assert_eq!(publisher.publish_burst("readings", 1..=250), [Reason::Success; 250]));
+    nodes.is_healthy();
+    nodes[2].kill();
+    let mut consumer = device(&nodes[0], "consumer");
+    consumer.subscribe("t", 1);
+    for number in 1..=40 {
+        publish_large(&nodes[0], number..=number);
+        gets_large(&mut consumer, number..=number);
+    }
+    nodes[2].limit_memory(1_000_000);
+    nodes[2].start();
+    nodes.is_healthy();
+    assert!(nodes[2].events().contains(&consensus::Event::Discarded), "{:?}", nodes[2].events());
+    assert_eq!(nodes[2].replica().queued, 12 * 5_000);
+}
