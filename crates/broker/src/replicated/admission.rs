@@ -94,7 +94,7 @@ impl Allowance {
 pub(crate) enum Scarcity {
     #[default]
     None,
-    /// Those that would lengthen a large backlog which nobody shortens.
+    /// Only messages that would lengthen a large backlog which nobody shortens.
     Backlogs(Arc<Backlogs>),
     All,
 }

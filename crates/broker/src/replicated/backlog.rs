@@ -167,7 +167,7 @@ impl Backlog {
         }
     }
 
-    /// Drops the oldest items of QoS 0 until `most` are left. Those behind other items need a search, so `more` go along with them.
+    /// Drops the oldest items of QoS 0 until `most` are left. A search behind other items is costly, so it drops `more`.
     pub fn drop_qos0(&mut self, most: u32, more: u32, mut dropped: impl FnMut(Item)) {
         while self.qos0 > most && self.front().is_some_and(|first| first.qos() == 0) {
             self.pop().into_iter().for_each(&mut dropped);

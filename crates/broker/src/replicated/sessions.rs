@@ -35,6 +35,8 @@ use crate::routes::shared;
 use crate::subscription::Target;
 use queues::{Fill, Loans};
 
+/// See `versions.rs`.
+const RULES_3: u8 = 3;
 /// Sessions whose will or end one entry brings about. The others follow in the next ones.
 const DUE_MAX: usize = 1_000;
 /// The steps that the change of a session takes, see [`Sessions::SLICE`].
@@ -65,6 +67,15 @@ pub(super) struct Counters {
 struct Timer {
     at: u64,
     slot: u32,
+}
+
+/// The way of a run of messages into the queues of its subscribers. It goes through all of them for each chunk of the run.
+struct FanOut {
+    targets: Vec<Target>,
+    chunk_len: usize,
+    /// The next chunk and target.
+    chunk: usize,
+    target: usize,
 }
 
 /// All replicated sessions of a cluster.
@@ -117,12 +128,12 @@ pub struct Sessions {
     budget: u64,
     /// While a proposal is interrupted: its bytes that are done, and the rest of the next request.
     applied_bytes: usize,
-    fan_out: Option<messages::FanOut>,
+    fan_out: Option<FanOut>,
 }
 
 impl Sessions {
     /// The latest version of the rules, for [`consensus::Setup::rules`].
-    pub const RULES: u8 = versions::RULES_3;
+    pub const RULES: u8 = RULES_3;
     /// For [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one queue.
     pub const SLICE: u64 = 8_192;
 

@@ -459,7 +459,8 @@ export const reports = {
   "was its data directory copied? Stop one of them": "数据目录是否被复制过？请停止其中一个",
   "messages for it wait: neither node can connect to the other": "发给它的消息积压：两个节点互相无法连接",
   zones: "可用区",
-  "the loss of one zone would cost the quorum: {voters} have the same node.rack": "失去一个可用区就会失去法定人数：{voters} 的 node.rack 相同",
+  "the loss of one zone would cost the quorum: {voters} have the same node.rack":
+    "失去一个可用区就会失去法定人数：{voters} 的 node.rack 相同",
   "run nodes in at least three zones": "请在至少三个可用区中运行节点",
   "mend what is wrong above, or run the doctor over there: one direction is enough":
     "请解决上述问题，或在对方运行诊断：单向连通即可",

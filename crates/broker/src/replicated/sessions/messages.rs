@@ -8,7 +8,7 @@ use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef};
 use smallvec::SmallVec;
 
-use super::Sessions;
+use super::{FanOut, Sessions};
 use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
 use crate::replicated::item::{Arrival, Item, Stored};
@@ -31,15 +31,6 @@ struct Publication<'a> {
     view: &'a MessageRef<'a>,
     /// The last entry that the publisher's node had seen.
     seen: u64,
-}
-
-/// The way of a [`Publication`] into the queues of its subscribers. It goes through all of them for each chunk of its messages.
-pub(super) struct FanOut {
-    targets: Vec<Target>,
-    chunk_len: usize,
-    /// The next chunk and target.
-    chunk: usize,
-    target: usize,
 }
 
 impl Sessions {

@@ -4,13 +4,11 @@
 
 use consensus::{FORMAT_2_RULES, NodeKey};
 
-use super::Sessions;
+use super::{RULES_3, Sessions};
 use crate::replicated::notice::Notice;
 use crate::replicated::pace::Pace;
 use crate::replicated::request::{Extension, Request};
 use crate::replicated::run::Requests;
-
-pub(super) const RULES_3: u8 = 3;
 
 impl Sessions {
     pub(in crate::replicated) fn has_rules_3(&self) -> bool {
