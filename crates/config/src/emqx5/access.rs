@@ -134,17 +134,21 @@ impl Settings {
 
     /// Returns the subject of a key that closes a listener or confines its clients, if the same listener here lacks that limit.
     fn closed_listener(&self, layers: &Layers, words: &[&str], value: &str) -> Option<&'static str> {
-        let ["listeners", kind, name, key] = *words else { return None };
+        let (kind, name, key, value) = match *words {
+            ["listeners", kind, name, key] => (kind, name, key, value),
+            ["listeners", kind, name] if value == "marked_for_deletion" => (kind, name, "enable", "false"),
+            _ => return None,
+        };
         let name = if name == "default" { "external" } else { name };
         let ours = self.listeners.iter().find(|it| it.protocol.word() == kind && it.name == name)?;
         let is_open = |address: &ListenAddress| matches!(address, ListenAddress::Socket(it) if it.ip().is_unspecified());
         match key {
-            "enable" | "enabled" => {
-                (value == "false" && is_open(&ours.address)).then_some("a listener that is off")
-            }
+            "enable" | "enabled" => (["false", "off"].contains(&value) && is_open(&ours.address))
+                .then_some("a listener that is off"),
             _ if layers.is_off(words) => None,
-            "bind" => (is_open(&ours.address) && value::listen(value).is_ok_and(|theirs| !is_open(&theirs)))
-                .then_some("a listener for one address"),
+            "bind" => (is_open(&ours.address)
+                && value::listen(value).map_or(value.starts_with("localhost:"), |theirs| !is_open(&theirs)))
+            .then_some("a listener for one address"),
             "mountpoint" => (!value.is_empty() && ours.zone.mountpoint.is_none()).then_some("a mount point"),
             _ => None,
         }
@@ -240,6 +244,8 @@ mod tests {
             ("MQTT__PEER_CERT_AS_USERNAME=cn", "client certificates"),
             ("LISTENERS__TCP__DEFAULT__ENABLE=false", "a listener that is off"),
             ("LISTENERS__WS__DEFAULT__BIND=\"127.0.0.1:8083\"", "a listener for one address"),
+            ("LISTENERS__TCP__DEFAULT=marked_for_deletion", "a listener that is off"),
+            ("LISTENERS__TCP__DEFAULT__BIND=\"localhost:1883\"", "a listener for one address"),
             ("LISTENERS__TCP__DEFAULT__MOUNTPOINT=${username}/", "a mount point"),
         ] {
             let (lines, name) = (found(variable, &[]), variable.split('=').next().unwrap());

@@ -3,7 +3,6 @@
 //! Each record has the time at which the old cluster wrote it. So whatever was changed here later stays, an import can be
 //! repeated, and a cluster that a node brings the records to keeps its newer ones.
 
-use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{fs, io};
@@ -95,15 +94,15 @@ pub fn import(settings: &Settings, data: &Data) -> Result<Stored, String> {
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
     fs::write(dir.join(UNFINISHED), "").map_err(failed)?;
-    own_data::confirm(dir)?;
-    let stored = store_all(settings, &dir.join("store"), data)?;
+    let stored = store_all(settings, data)?;
     fs::remove_file(dir.join(UNFINISHED)).map_err(failed)?;
     Ok(stored)
 }
 
-fn store_all(settings: &Settings, dir: &Path, data: &Data) -> Result<Stored, String> {
+fn store_all(settings: &Settings, data: &Data) -> Result<Stored, String> {
     let text = |error: store::StoreError| error.to_string();
-    let is_new = !dir.exists();
+    let (dir, is_new) = (&settings.node.data_dir.join("store"), !own_data::exists(&settings.node.data_dir));
+    own_data::confirm(&settings.node.data_dir)?;
     let clock = Arc::new(Clock::new(NodeId::default()));
     let store = Store::open(dir).map_err(text)?;
     let thread = disk::start(store.clone()).map_err(|error| format!("The disk thread: {error}"))?;

@@ -8,7 +8,9 @@ use std::path::Path;
 const UNUSED: &str = "store-unused";
 
 pub(super) fn exists(data_dir: &Path) -> bool {
-    data_dir.join("store").exists() && !data_dir.join(UNUSED).exists()
+    // A backup may have been copied over the remains of such a start.
+    let is_unused = data_dir.join(UNUSED).exists() && !data_dir.join("cluster.state").exists();
+    data_dir.join("store").exists() && !is_unused
 }
 
 /// Must be called before a start opens the store.
