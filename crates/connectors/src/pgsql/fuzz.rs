@@ -8,6 +8,7 @@ use crate::readers::{Cuts, Script, finish, heap_peak, read_both_ways};
 use crate::sql::fuzz::{Request, damaged, heap_bytes_max};
 
 const READY: &[u8] = b"ZI";
+const CLOSED: &str = "the server has closed the connection";
 
 fn frame(message: &[u8]) -> Vec<u8> {
     let (tag, body) = message.split_at(message.len().min(1));
@@ -90,8 +91,11 @@ fn an_answer_has_one_outcome_however_it_is_cut() {
     others.extend([b"NMnote\0\0".into(), b"Sa\0b\0".into(), columns(&[17, 20]), row(&[None]), b"I".into()]);
     fuzz("postgresql answers", 2000, |random| {
         let (cuts, (request, messages, _)) = (Cuts::random(random), &conversations[random.below(4)]);
-        let (outcome, is_usable) = read(*request, &damaged(random, messages, &others, frame), cuts);
-        assert!(!is_usable || !outcome.is_err_and(|why| why.contains("has closed the connection")));
+        let bytes = damaged(random, messages, &others, frame);
+        let (outcome, is_usable) = read(*request, &bytes, cuts);
+        // A fuzzer learns the words that the test compares, and puts them into the server's error message.
+        let is_quoted = bytes.windows(CLOSED.len()).any(|words| words == CLOSED.as_bytes());
+        assert!(!is_usable || is_quoted || !outcome.is_err_and(|why| why.contains(CLOSED)));
     });
 }
 
