@@ -82,6 +82,15 @@ fn a_queue_above_a_lowered_limit_outlives_a_move_and_a_restart() {
 
 #[test]
 fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
+    check_wills_after_a_stop("memory");
+}
+
+#[test]
+fn only_clients_that_stay_away_after_a_stop_have_their_wills_published_with_quorum() {
+    check_wills_after_a_stop("quorum");
+}
+
+fn check_wills_after_a_stop(durability: &str) {
     type Kind = (&'static str, fn(Connect) -> Connect);
     let kinds: [Kind; 5] = [
         ("clean3", |connect| connect.level(Level::V311)),
@@ -90,39 +99,33 @@ fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
         ("kept3", |connect| connect.level(Level::V311).keep()),
         ("kept5", |connect| connect.expiry(600)),
     ];
-    let check = |durability| {
-        let mut nodes = cluster(3, durability);
-        if durability == "quorum" {
-            crate::quorum::is_healthy(&nodes);
-        }
-        let mut watcher = nodes[2].client("watcher");
-        watcher.subscribe("wills", 1);
-        let connect = |node: &Node, fate: &str| {
-            kinds.map(|(kind, options)| {
-                let id = format!("{fate}-{kind}");
-                options(node.connect(&id).will("wills", &id, 1, false)).open()
-            })
-        };
-        // These leave first, as they are newer. So their wills would come first too.
-        let (_away, mut evicted) = (connect(&nodes[0], "away"), connect(&nodes[0], "back"));
-        nodes[0].signal("TERM");
-        assert_eq!(
-            evicted.each_mut().map(|client| client.ended()),
-            [None, Some(0x8B), Some(0x8B), None, Some(0x8B)]
-        );
-        nodes[0].logs("the node has handed over");
-        let back = connect(&nodes[1], "back");
-        assert_eq!(back.each_ref().map(|client| client.present), [false, false, false, true, true]);
-        until_within(3 * LIMIT, "the node has stopped", || !nodes[0].runs());
-        let mut wills = kinds.map(|_| watcher.message_within(3 * LIMIT).expect("a will").text());
-        wills.sort();
-        assert_eq!(wills, kinds.map(|(kind, _)| format!("away-{kind}")), "{durability}");
-        assert_eq!(watcher.message_within(LIMIT / 20), None);
+    let mut nodes = cluster(3, durability);
+    if durability == "quorum" {
+        crate::quorum::is_healthy(&nodes);
+    }
+    let mut watcher = nodes[2].client("watcher");
+    watcher.subscribe("wills", 1);
+    let connect = |node: &Node, fate: &str| {
+        kinds.map(|(kind, options)| {
+            let id = format!("{fate}-{kind}");
+            options(node.connect(&id).will("wills", &id, 1, false)).open()
+        })
     };
-    std::thread::scope(|scope| {
-        scope.spawn(|| check("memory"));
-        check("quorum");
-    });
+    // These leave first, as they are newer. So their wills would come first too.
+    let (_away, mut evicted) = (connect(&nodes[0], "away"), connect(&nodes[0], "back"));
+    nodes[0].signal("TERM");
+    assert_eq!(
+        evicted.each_mut().map(|client| client.ended()),
+        [None, Some(0x8B), Some(0x8B), None, Some(0x8B)]
+    );
+    nodes[0].logs("the node has handed over");
+    let back = connect(&nodes[1], "back");
+    assert_eq!(back.each_ref().map(|client| client.present), [false, false, false, true, true]);
+    until_within(3 * LIMIT, "the node has stopped", || !nodes[0].runs());
+    let mut wills = kinds.map(|_| watcher.message_within(3 * LIMIT).expect("a will").text());
+    wills.sort();
+    assert_eq!(wills, kinds.map(|(kind, _)| format!("away-{kind}")), "{durability}");
+    assert_eq!(watcher.message_within(LIMIT / 20), None);
 }
 
 #[test]

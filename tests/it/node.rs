@@ -61,6 +61,19 @@ pub struct Node {
 }
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
+/// The nodes of this process that exist.
+static NODES: AtomicU32 = AtomicU32::new(0);
+
+/// Gives a test the same share of the processors for each of its nodes, see `tools/test/own-session.sh`. With one share for all, the
+/// heartbeats of a cluster leave no time for its work on a busy machine.
+fn set_processor_share(nodes: u32) {
+    if std::env::var_os("HAS_OWN_SESSION").is_some() {
+        // Each step of the nice value is a factor of 1.25. Only root may go below 0.
+        let nice = 4 - f64::from(nodes.clamp(1, 6)).log(1.25).round() as i32;
+        let set = |nice: i32| fs::write("/proc/self/autogroup", nice.to_string());
+        let _ = set(nice).or_else(|_| set(nice.max(0)));
+    }
+}
 
 impl Node {
     /// Creates a node, not started. Its name contains its cluster port: `emqxN@127.0.0.1` listens on 4370+N.
@@ -70,6 +83,7 @@ impl Node {
 
     /// The same with `prefix` instead of `emqx`.
     pub fn named(prefix: &str) -> Self {
+        set_processor_share(NODES.fetch_add(1, Ordering::Relaxed) + 1);
         let ports = Ports::take();
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let root =
@@ -358,6 +372,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
+        NODES.fetch_sub(1, Ordering::Relaxed);
         // The process of a daemon is not a child of this test.
         let said = self.command("emqx").arg("pid").output();
         if let Some(pid) =

@@ -21,10 +21,9 @@ pub async fn adopt_all(shards: &[ShardHandle]) -> usize {
 /// A node that is restarted to switch to `quorum` would lose the sessions in its memory. Its file has the new setting then, or
 /// another node runs with it.
 pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, deadline: Instant) {
-    let next = || config::load(&settings.root, &config::Environment::of_process());
     if is_wanted(settings)
         || !(ask(shards, ReplicaMessage::IsWantedByOthers).await == Some(true)
-            || next().is_ok_and(|next| is_wanted(&next)))
+            || is_wanted_by_files(settings, deadline).await)
     {
         return;
     }
@@ -42,6 +41,14 @@ pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, dea
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// The control thread must not read the files, as it keeps the links to the other nodes alive.
+async fn is_wanted_by_files(settings: &Settings, deadline: Instant) -> bool {
+    let root = settings.root.clone();
+    let read =
+        move || config::load(&root, &config::Environment::of_process()).is_ok_and(|next| is_wanted(&next));
+    matches!(timeout_at(deadline, tokio::task::spawn_blocking(read)).await, Ok(Ok(true)))
 }
 
 /// Waits until the voters that stay are a quorum without this node.
