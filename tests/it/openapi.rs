@@ -164,6 +164,9 @@ GET cluster
 GET cluster/links
 GET durable_sessions
 POST durable_sessions/found
+POST sessions/end {}
+POST nodes/SELF/sessions/end {"dry_run":true}
+GET cluster/join
 POST durable_sessions/adopt
 GET cluster/events
 GET cluster/discovery

@@ -1,7 +1,9 @@
 //! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`. They need files, the commands of operators, or
 //! other parts of a real node. The logic of shards and replicas has its stories in `crates/broker/src/shard/tests/quorum/`.
 
+mod absent;
 mod buffers;
+mod crowds;
 mod delayed;
 mod disk;
 mod events;

@@ -1,6 +1,7 @@
 //! Measures persistent sessions on disk. Each part starts its own brokers on loopback and prints its metrics.
 
 mod backlog;
+mod broadcast;
 mod clean;
 mod clients;
 mod cluster;
@@ -31,6 +32,9 @@ pub(crate) const PARTS: &[(&str, Part)] = &[
     ("peers", rate::peers),
     ("fail-over", failover::run),
     ("fan-out", size::fan_out),
+    ("broadcasts", broadcast::burst),
+    ("pause", broadcast::pause),
+    ("small", size::small_messages),
     ("size", size::sessions_and_messages),
     ("queue", size::long_queue),
     ("restart", restart::run),

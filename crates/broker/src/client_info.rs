@@ -36,6 +36,8 @@ pub struct ClientInfo {
     pub inflight: usize,
     pub inflight_max: usize,
     pub mqueue_len: usize,
+    /// Of a connected client, only the messages in memory count.
+    pub mqueue_bytes: u64,
     pub mqueue_max: usize,
     pub mqueue_dropped: u64,
     pub awaiting_rel: usize,
@@ -75,8 +77,10 @@ pub struct ClientFacts<'a> {
     pub clean_start: bool,
     pub created_at: u64,
     pub connected_at: u64,
+    pub disconnected_at: Option<u64>,
     pub subscriptions: usize,
     pub mqueue_len: usize,
+    pub mqueue_bytes: u64,
     pub mqueue_dropped: u64,
 }
 
@@ -91,8 +95,10 @@ impl Client {
             clean_start: info.clean_start,
             created_at: info.created_at,
             connected_at: info.connected_at,
+            disconnected_at: (!self.is_connected()).then_some(info.disconnected_at),
             subscriptions: self.subscriptions().len(),
             mqueue_len: self.mailbox.waiting(),
+            mqueue_bytes: self.mailbox.bytes() as u64,
             mqueue_dropped: self.mailbox.dropped(),
         }
     }
@@ -133,6 +139,7 @@ impl Client {
             inflight,
             inflight_max,
             mqueue_len: self.mailbox.waiting(),
+            mqueue_bytes: self.mailbox.bytes() as u64,
             mqueue_max: zone.max_mqueue_len.unwrap_or(0),
             mqueue_dropped: self.mailbox.dropped(),
             awaiting_rel,

@@ -8,6 +8,7 @@ use mqtt::packet::RetainHandling;
 
 use crate::client::SessionRequest;
 use crate::effects::Ticket;
+use crate::replicated::switch_back::Switched;
 use crate::shrink::Shrink;
 use crate::subscription::Options;
 
@@ -15,19 +16,41 @@ use crate::subscription::Options;
 /// client may have a newer one by then.
 pub(crate) enum Pending {
     /// Go on with the move of a session into the Raft log.
-    Adopt { slot: u32, serial: u64 },
+    Adopt {
+        slot: u32,
+        serial: u64,
+    },
+    /// Go on with the way of sessions back into memory.
+    LiveCopies,
+    Release(Vec<Switched>),
     /// Answer a SUBSCRIBE when the routes are known.
-    Subscribe { slot: u32, serial: u64, packet_id: u16, codes: Vec<u8> },
+    Subscribe {
+        slot: u32,
+        serial: u64,
+        packet_id: u16,
+        codes: Vec<u8>,
+    },
     /// Tell the old node of a session that the routes are known.
-    Settle { slot: u32, request: u64 },
+    Settle {
+        slot: u32,
+        request: u64,
+    },
     /// The same, when the session is also on disk.
-    SettleStored { slot: u32, request: u64 },
+    SettleStored {
+        slot: u32,
+        request: u64,
+    },
     /// Refuse a session to a node that has asked for it, when that node knows the newer claim.
-    Decline { client: Arc<str>, request: SessionRequest },
+    Decline {
+        client: Arc<str>,
+        request: SessionRequest,
+    },
     /// Finish a SUBSCRIBE with exclusive filters.
     Exclusive(Box<ExclusiveSubscribe>),
     /// Learn which exclusive filters a session keeps that came from a peer.
-    KeepExclusive { filters: Vec<Arc<str>> },
+    KeepExclusive {
+        filters: Vec<Arc<str>>,
+    },
 }
 
 /// A SUBSCRIBE with exclusive filters. The client is not read until it is answered.

@@ -86,6 +86,11 @@ pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
     if connect.clean_start {
         return 0;
     }
+    zone_expiry_secs(zone)
+}
+
+/// The expiry of a persistent session whose client cannot set one.
+pub(crate) fn zone_expiry_secs(zone: &Zone) -> u32 {
     u32::try_from(zone.session_expiry_interval.as_secs()).unwrap_or(NEVER)
 }
 

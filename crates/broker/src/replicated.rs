@@ -4,15 +4,16 @@
 //! | file | task |
 //! |---|---|
 //! | `request`, `run`, `notice` | what shards and replica say to each other |
-//! | `session`, `queue`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
+//! | `session`, `queue`, `packed`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
 //! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
 //! | `admission`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
+//! | `rezoning` | new limits for absent sessions |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
-//! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
+//! | `outbox`, `feed`, `switch_back` | the side of a shard, whose inputs are in `attach`, `replicate`, `fetch`, `adopt` and `switch_back` of `shard/` |
 
 pub(crate) mod admission;
 mod backlog;
@@ -30,6 +31,7 @@ mod listing;
 pub(crate) mod notice;
 pub(crate) mod outbox;
 mod pace;
+mod packed;
 mod paged;
 mod patrol;
 pub(crate) mod queue;
@@ -37,18 +39,20 @@ pub(crate) mod records;
 mod relief;
 mod replica;
 pub(crate) mod request;
+mod rezoning;
 mod route_feed;
 mod run;
 mod session;
 mod sessions;
 mod shortage;
 mod standing;
+pub(crate) mod switch_back;
 mod table;
 mod walk;
 
 pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};
 pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
-pub use import::{Import, Known};
+pub use import::{Import, Known, Remainder};
 pub use item::Mark;
 pub use notice::Notices;
 pub use patrol::{QueueMetrics, Survey};

@@ -54,6 +54,7 @@ mod rewrite;
 mod snapshot;
 mod storing;
 mod subscribe;
+mod switch_back;
 #[cfg(test)]
 mod tests;
 mod work_queues;
@@ -401,6 +402,8 @@ impl Shard {
             Some(Pending::SettleStored { slot, request }) => self.announce_settled(slot, request, fx),
             Some(Pending::Decline { client, request }) => request.refuse(&client, fx),
             Some(Pending::Adopt { slot, serial }) => self.adoption_routed(slot, serial, now),
+            Some(Pending::LiveCopies) => self.live_copies_arrived(now),
+            Some(Pending::Release(switched)) => self.release_switched(switched),
             Some(Pending::Exclusive(_) | Pending::KeepExclusive { .. }) | None => {}
         }
     }
@@ -420,6 +423,7 @@ impl Shard {
     pub fn expire(&mut self, now: Now, fx: &mut impl Effects) {
         self.dedup.expire(now);
         self.expire_waits(now, fx);
+        self.switch_back_some(now, fx);
         self.publish_due_wills(now, fx);
         if self.group_backlog.wake_at().is_some_and(|at| at <= now) {
             self.serve_group_backlog(now, fx);

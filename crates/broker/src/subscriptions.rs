@@ -296,6 +296,18 @@ impl Subscriptions {
         }
     }
 
+    /// The session of a connected client is not replicated any more, so this shard picks it in its groups.
+    pub(crate) fn count_as_member(&mut self, slot: u32, client: &Client, fx: &mut impl Effects) {
+        for own in client.subscriptions() {
+            let Some(number) = own.group() else { continue };
+            if let Some(group) = self.groups.group_mut(number) {
+                group.remove(slot);
+                group.insert(Target::new(slot, own.options().pack()), true);
+            }
+            self.announce_members(number, fx);
+        }
+    }
+
     /// A member of these groups has connected or disconnected.
     pub(crate) fn set_connected(
         &mut self,

@@ -213,7 +213,7 @@ pub enum Applies {
     AtOnce,
     /// At once, but an MQTT 5.0 connection keeps the value that its CONNACK has announced.
     UnlessAnnounced,
-    /// At once, but a replicated session keeps its value until its client connects again.
+    /// At once, but a connection with a replicated session keeps its value.
     UnlessReplicated,
     /// For each connection from now on.
     NewConnections,

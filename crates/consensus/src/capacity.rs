@@ -17,6 +17,8 @@ pub struct Capacity {
     pub backlog_max: Option<u64>,
     /// Bytes that the state may grow before the node has to refuse clients. Memory is short before they are used up.
     pub memory_free: u64,
+    /// A state that was set aside is in memory. A snapshot has to wait for that.
+    pub holds_old_state: bool,
 }
 
 impl Default for Capacity {
@@ -29,6 +31,7 @@ impl Default for Capacity {
             disk_reserve: 0,
             backlog_max: None,
             memory_free: u64::MAX,
+            holds_old_state: false,
         }
     }
 }

@@ -111,12 +111,13 @@ impl<M: Machine> Applier<'_, M> {
             };
             steps.pop_front_if(|_| is_done);
             if !steps.is_empty() && !machine.has_budget() {
-                journal.append_blobs(machine.pause(), out);
+                journal.append_blobs(machine.take_blobs(), out);
                 return false;
             }
         }
-        journal.append_blobs(machine.finish(*position), out);
-        true
+        let is_done = machine.finish(*position);
+        journal.append_blobs(machine.take_blobs(), out);
+        is_done
     }
 }
 

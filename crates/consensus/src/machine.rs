@@ -18,7 +18,7 @@ pub struct Position {
     pub is_author: bool,
     /// The version of the rules by which all replicas apply this entry, see [`crate::Setup::rules`].
     pub rules: u8,
-    /// The address that the bytes of [`Machine::pause`] or [`Machine::finish`] get.
+    /// The address that the bytes of [`Machine::take_blobs`] get.
     pub new_blobs: u64,
 }
 
@@ -80,10 +80,10 @@ pub trait Machine {
     /// Limits the work of the next calls, see [`crate::Setup::slice`]. There is no limit at first, and none changes the resulting state.
     fn set_budget(&mut self, steps: u64);
     fn has_budget(&self) -> bool;
-    /// Interrupts an entry. Returns the bytes that [`Machine::finish`] would have so far.
-    fn pause(&mut self) -> Vec<u8>;
-    /// Ends an entry, and does what is due. Returns the bytes of the new blobs that are not part of the entry.
-    fn finish(&mut self, position: Position) -> Vec<u8>;
+    /// Ends an entry, and does what is due. The result is that of [`Machine::apply`].
+    fn finish(&mut self, position: Position) -> bool;
+    /// The bytes of the new blobs that are not part of the entry. Called at its end, and at each interruption.
+    fn take_blobs(&mut self) -> Vec<u8>;
     /// The time of the log at which the machine needs an entry.
     fn due_at(&self) -> Option<u64>;
     /// The rules of the last entry.

@@ -1,11 +1,12 @@
-//! The node's replica of the sessions on a quorum of disks (ADR 0021), with its journal. Shard 0 drives it:
-//! `shard/worker/replicating.rs`.
+//! The node's replica of the sessions on a quorum of disks (ADR 0021), with its journal. Shard 0 drives it
+//! (`shard/worker/replicating.rs`), and lends it to a thread of its own for long turns.
 
 pub mod hand_over;
 mod imports;
 mod journal;
 pub(crate) mod message;
 mod status;
+mod thread;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,20 +15,26 @@ use std::time::Duration;
 use broker::replicated::{
     Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Output, Replica, Sessions,
 };
-use config::{SessionDurability, Settings};
-use consensus::{Capacity, Fork, Now, Rack, Recovery, Setup, Standing, Uptime};
+use cluster::NodeId;
+use config::{SessionDurability, Settings, Zones};
+use consensus::{
+    Bytes, Capacity, Effect, Event, Fork, NodeKey, Now, Rack, Recovery, Setup, Standing, Uptime,
+};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
 pub use journal::{Job, Journal, back_up};
 pub use message::{Other, ReplicaMessage, Routes, Tell, View};
 pub use status::Alarms;
+pub use thread::{ReplicaThread, Turn};
 
 use crate::pressure::Gauge;
 use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// See [`Setup::log_bytes`].
 const LOG_BYTES: u64 = 32 << 20;
+/// Queues that share their memory may count as so many times the memory of the node. Each checkpoint has them in full.
+const BACKLOG_PER_MEMORY: u64 = 4;
 
 /// True if some zone replicates its sessions.
 pub fn is_wanted(settings: &Settings) -> bool {
@@ -60,6 +67,9 @@ pub struct Host {
     rack: Option<Rack>,
     alone_after: Option<Duration>,
     move_rate: Option<u64>,
+    zones: Zones,
+    /// See [`Capacity::holds_old_state`].
+    pub holds_old_state: bool,
     /// Waiting for the proposals of an import.
     pub importers: VecDeque<Reply<Option<()>>>,
     pub import: Option<message::Progress>,
@@ -91,6 +101,8 @@ impl Host {
             rack: all.node.rack.as_deref().filter(|name| !name.is_empty()).map(Rack::named),
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
+            zones: all.zones.clone(),
+            holds_old_state: false,
             importers: VecDeque::new(),
             copy_queries: Queries(BTreeMap::new()),
             buffer_queries: Queries(BTreeMap::new()),
@@ -148,11 +160,24 @@ impl Host {
         }
     }
 
-    /// Called after each turn.
-    pub fn answer_queries(&mut self) {
-        let Some((replica, _)) = &mut self.running else { return };
+    pub fn set_zones(&mut self, zones: &Zones) {
+        self.zones.clone_from(zones);
+        self.replica_mut().into_iter().for_each(|replica| replica.set_zones(zones));
+    }
+
+    /// Gives the replica the frames of other nodes, and its turn.
+    pub fn turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: Now) -> Output {
+        let Some((replica, _)) = &mut self.running else { return Output::default() };
+        for (from, frame) in frames {
+            replica.receive(NodeKey::of(from.0), &frame, now);
+        }
+        let output = replica.turn(now);
+        self.wake_at = replica.wake_at(now);
         self.copy_queries.answer(replica.take_copy_answers());
         self.buffer_queries.answer(replica.take_buffer_answers());
+        self.holds_old_state |= output.effects.iter().any(|it| matches!(it, Effect::Event(Event::Discarded)))
+            && output.effects.iter().any(|it| matches!(it, Effect::SetAside(_)));
+        output
     }
 
     pub fn set_view(&mut self, view: View, now: Now) {
@@ -174,7 +199,9 @@ impl Host {
                 alone_after: self.alone_after.map(|time| time.as_millis() as u64),
                 rules: Sessions::RULES,
             };
-            Replica::new(setup, recovery, now)
+            let mut replica = Replica::new(setup, recovery, now);
+            replica.set_zones(&self.zones);
+            replica
         };
         let running = self.running.take().map(|(replica, _)| replica);
         let Some(mut replica) = running.or(self.recovery.take().map(start)) else { return };
@@ -188,10 +215,10 @@ impl Host {
     /// Tells the replica what has changed around it. A turn follows.
     pub fn look_around(&mut self, memory: &Gauge) {
         let Some((replica, _)) = &mut self.running else { return };
-        let (disk, backlog_max) =
-            (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
+        let (disk, short) = (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
         replica.set_capacity(Capacity {
-            backlog_max,
+            backlog_max: short.or_else(|| Some(memory.limit()?.saturating_mul(BACKLOG_PER_MEMORY))),
+            holds_old_state: self.holds_old_state,
             memory_free: memory.free(),
             is_writable: disk.error.is_none(),
             ..disk.capacity

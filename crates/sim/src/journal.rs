@@ -79,7 +79,7 @@ impl Journal {
     pub fn import(&self, known: Known) -> Vec<Vec<u8>> {
         let Some((mut old, fork)) = self.set_aside.first().cloned() else { return Vec::new() };
         let mut recovery = old.recover(1, 0);
-        let drafts = recovery.final_state().import(fork, known);
+        let drafts = recovery.final_state().since(fork).import(known);
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
                 old.append(address, &record);

@@ -30,6 +30,29 @@ await step("a search follows the cluster without reloading", async () => {
   await row("worker").waitFor({ state: "detached" });
 });
 
+await step("absent sessions are found, and ended after a count", async () => {
+  const kept = { clean: false, properties: { sessionExpiryInterval: 600 } };
+  for (const id of ["left-1", "left-2", "stays"]) {
+    const client = await connect(b, id, kept);
+    await client.subscribeAsync("left", { qos: 1 });
+    await client.endAsync();
+  }
+  const online = await connect(a, "left-online", kept);
+  await online.publishAsync("left", "waits", { qos: 1 });
+  await until(async () => (await get("clients?conn_state=disconnected&_gte_mqueue_len=1")).length === 3);
+  await open("clients");
+  await fill({ text: "left-" }, page);
+  await shows("3 found");
+  await click("End absent sessions");
+  await shows("2 sessions match the filters", "2 waiting messages");
+  await click("End 2 sessions");
+  await shows("2 sessions have ended.");
+  assert.deepEqual((await get("clients?conn_state=disconnected&_gte_mqueue_len=1")).map((one) => one.clientid), ["stays"]);
+  assert.ok(online.connected);
+  await send("DELETE", "clients/stays");
+  await send("DELETE", "clients/left-online");
+});
+
 await step("a client is subscribed, unsubscribed and banned on its page", async () => {
   const lamp = await connect(b, "lamp");
   await open("clients/lamp");

@@ -33,8 +33,11 @@ fn publishers_are_refused_before_addresses_fill_the_memory_and_a_consumer_gets_i
     });
     let mut live = nodes[0].client("live");
     live.subscribe("live", 1);
-    assert_eq!(publisher.publish_with("$delayed/1/t", "refused", 1, false, vec![]), 0x97);
-    // A will and a message of QoS 0 are delayed without a copy in the log.
+    assert_eq!(
+        publisher.publish_with(&format!("$delayed/1/{}", filters[0]), "refused", 1, false, vec![]),
+        0x97
+    );
+    // A will and a message of QoS 0 are never refused.
     nodes[0].connect("dying").will("$delayed/1/t", "held", 1, false).open().reset();
     publisher.publish("$delayed/2/live", "passes", 0);
     assert_eq!(live.message().text(), "passes");

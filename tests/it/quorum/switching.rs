@@ -1,4 +1,4 @@
-//! A running cluster switches from `memory` to `quorum`, node by node.
+//! A running cluster switches from `memory` to `quorum`, node by node, and back.
 
 use super::*;
 
@@ -51,4 +51,32 @@ fn a_node_that_stops_for_the_switch_replicates_its_sessions_by_itself() {
         }
         all_have_their_messages(&nodes);
     }
+}
+
+#[test]
+fn a_session_goes_back_into_memory_under_traffic_when_all_nodes_have_that_setting() {
+    let mut nodes = quorum(2);
+    absent(&nodes[0], "device", "t", 2);
+    publish(&nodes[0], 1..=3);
+    for at in 0..2 {
+        nodes[at].stop();
+        nodes[at].set("mqtt.session_durability", "memory");
+        nodes[at].start();
+        is_healthy(&nodes);
+    }
+    let (mut client, mut publisher) = (resumed(&nodes[0], "device"), nodes[1].client("publisher"));
+    let mut next = 4;
+    (1..=3).for_each(|number| assert_eq!(client.message().text(), number.to_string()));
+    until("the session has left the Raft log", || {
+        let burst = next..=next + 19;
+        assert_eq!(publisher.publish_burst("t", burst.clone()), [0; 20]);
+        publisher.publish("t", "once", 2);
+        assert_eq!(client.lines_until("once"), burst.map(|number| format!("t {number}")).collect::<Vec<_>>());
+        next += 20;
+        replica(&nodes[0])["sessions"] == 0
+    });
+    client.close();
+    publish(&nodes[0], 1..=2);
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=2);
+    assert_eq!(replica(&nodes[0])["sessions"], 0);
 }

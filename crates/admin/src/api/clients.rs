@@ -1,6 +1,6 @@
 //! Clients: the list, and ending a client's session.
 
-mod filter;
+pub(super) mod filter;
 mod order;
 
 use std::collections::HashMap;
@@ -31,7 +31,7 @@ const NONE: &str = "undefined";
 const ID_BYTES_MAX: usize = 16 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc." -> Listing<Client> where FILTERS;
+    GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc." -> Listing<Client> where FILTERS;
     GET "/api/v4/clients/{clientid}" clients, "Finds a client on any node." -> Listing<Client>;
     GET "/api/v4/clients/username/{username}" clients, "Lists the clients of one user name." -> Listing<Client>;
     GET "/api/v4/nodes/{node}/clients" clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
@@ -103,6 +103,8 @@ pub struct ClientCounts {
     pub inflight: u64,
     pub max_inflight: u64,
     pub mqueue_len: u64,
+    /// Of a connected client, only the messages in memory count.
+    pub mqueue_bytes: u64,
     pub max_mqueue: u64,
     pub mqueue_dropped: u64,
     pub awaiting_rel: u64,
@@ -331,6 +333,7 @@ fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials:
             inflight: info.inflight as u64,
             max_inflight: info.inflight_max as u64,
             mqueue_len: info.mqueue_len as u64,
+            mqueue_bytes: info.mqueue_bytes,
             max_mqueue: info.mqueue_max as u64,
             mqueue_dropped: info.mqueue_dropped,
             awaiting_rel: info.awaiting_rel as u64,

@@ -8,6 +8,7 @@ use node::Node;
 use node::control::message::ControlCommand;
 use node::doctor::Finding;
 use node::replica::{self, ReplicaMessage};
+use node::shard::message::ShardCommand;
 use node::status::ClusterStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/cluster" status, "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked." -> ClusterReport where ["problems"];
     POST "/api/v4/cluster/join" join, "Joins the cluster of another node. Fields: node, dry_run." (TargetBody) -> JoinAnswer;
+    GET "/api/v4/cluster/join" join_progress, "Returns how much a joining node has received so far." -> JoinProgress;
     POST "/api/v4/cluster/leave" leave, "Leaves the cluster." -> ClusterChange;
     POST "/api/v4/cluster/force-leave" force_leave, "Removes another member permanently. Fields: node." (TargetBody) -> ClusterChange;
     POST "/api/v4/cluster/heal" heal, "Merges the sides of a partition if autoheal is off." -> ClusterChange;
@@ -32,6 +34,16 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     PUT "/api/v4/cluster/discovery" switch_discovery, "Switches automatic discovery on or off. Fields: enabled." (SwitchBody) -> Discovery;
     GET "/api/v4/cluster/doctor" doctor, "Examines the connection to one node (`?node=`) or to all members." -> Vec<Finding> where ["node"];
 };
+
+/// `GET /cluster/join`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct JoinProgress {
+    /// The retained messages of this node.
+    pub retained: u64,
+    /// While a copy of the replicated sessions comes: its bytes so far, and all.
+    pub session_bytes: Option<u64>,
+    pub session_bytes_total: Option<u64>,
+}
 
 /// `GET /cluster`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -151,6 +163,15 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     let change = change_membership(node, target, Command::Join).await?;
     replica::until(&node.shards, ReplicaMessage::IsReady).await;
     Answer::data(&change)
+}
+
+async fn join_progress(admin: &Admin, _: Request) -> Result<Answer> {
+    let durable = admin.node.shards[0].ask(ShardCommand::DurableSessions).await;
+    let replica = durable.map_err(|_| Refusal::stopping())?.replica;
+    let (session_bytes, session_bytes_total) =
+        replica.map(|replica| (replica.snapshot_bytes, replica.snapshot_total_bytes)).unwrap_or_default();
+    let retained = admin.node.shared.retained.read().len() as u64;
+    Answer::data(&JoinProgress { retained, session_bytes, session_bytes_total })
 }
 
 async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {

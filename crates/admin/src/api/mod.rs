@@ -4,6 +4,7 @@
 //! document, and `tests/it/openapi.rs` has an example of it. An endpoint that needs other nodes sends them a query, which is a row in
 //! the same file. Handlers may run at any time, also concurrently.
 
+pub mod absent;
 mod accounts;
 pub mod acl;
 pub mod alarms;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    accounts, acl, alarms, audit, back_ends, bans, bridges, buffers, certificates, clients, cluster,
+    absent, accounts, acl, alarms, audit, back_ends, bans, bridges, buffers, certificates, clients, cluster,
     cluster_traces, coordinator, dashboard_sessions, data, dead_letters, delayed, draining, drops, durable,
     explain, health, history, hook_servers, limits, links, listeners, log, lwm2m, measured, message_trace,
     metrics, modules, monitor, nodes, openapi, publish, resources, retained, rule_types, rules, settings,
@@ -24,6 +24,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("monitor", monitor::ENDPOINTS, monitor::QUERIES),
     Topic("drops", drops::ENDPOINTS, drops::QUERIES),
     Topic("clients", clients::ENDPOINTS, clients::QUERIES),
+    Topic("sessions", absent::ENDPOINTS, absent::QUERIES),
     Topic("history", history::ENDPOINTS, history::QUERIES),
     Topic("durable", durable::ENDPOINTS, durable::QUERIES),
     Topic("limits", limits::ENDPOINTS, limits::QUERIES),

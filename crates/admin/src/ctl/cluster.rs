@@ -9,11 +9,11 @@ use platform::format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::api_client::path_part;
+use super::api_client::{ApiClient, path_part};
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
 use super::term::{atom, cluster_status, plain};
-use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan};
+use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan, JoinProgress};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster join <Node>" => join, "Join the cluster";
@@ -39,8 +39,22 @@ fn status(call: &mut Call<'_>) -> Outcome {
 fn join(call: &mut Call<'_>) -> Outcome {
     let target = json!({"node": call.arg(0)});
     // The node itself gives up a join that makes no progress.
-    call.api.allow(std::time::Duration::from_secs(24 * 3_600));
-    change(call, "join", Some(target), "Join the cluster successfully.", "Failed to join the cluster")
+    let limit = Duration::from_secs(24 * 3_600);
+    let progress = |api: &mut ApiClient| join_progress(&api.get("/api/v4/cluster/join").ok()?);
+    let answer = call.watch("/api/v4/cluster/join", Some(target), limit, progress);
+    print_change(call, answer, "Join the cluster successfully.", "Failed to join the cluster")
+}
+
+/// `None` while nothing has come.
+fn join_progress(
+    &JoinProgress { retained, session_bytes, session_bytes_total }: &JoinProgress,
+) -> Option<String> {
+    let total = session_bytes_total.map(|bytes| format!(" of {}", format::size(bytes))).unwrap_or_default();
+    let sessions =
+        session_bytes.map(|bytes| format!(", and {}{total} of the replicated sessions", format::size(bytes)));
+    (retained > 0 || sessions.is_some()).then(|| {
+        format!("joining: this node has {retained} retained messages{}", sessions.unwrap_or_default())
+    })
 }
 
 fn leave(call: &mut Call<'_>) -> Outcome {
@@ -60,8 +74,17 @@ fn heal(call: &mut Call<'_>) -> Outcome {
 
 fn change(call: &mut Call<'_>, verb: &str, body: Option<Value>, done: &str, failed: &str) -> Outcome {
     let path = format!("/api/v4/cluster/{verb}");
-    let change: ClusterChange =
-        call.api.send(Method::POST, &path, body).map_err(|failure| with_cause(failed, failure))?;
+    let answer = call.api.send(Method::POST, &path, body);
+    print_change(call, answer, done, failed)
+}
+
+fn print_change(
+    call: &mut Call<'_>,
+    answer: Result<ClusterChange, Failure>,
+    done: &str,
+    failed: &str,
+) -> Outcome {
+    let change = answer.map_err(|failure| with_cause(failed, failure))?;
     match &change.status {
         Some(status) => {
             let text = format!("{done}\n{}{}", cluster_status(status), untold_text(&change.untold_nodes));
@@ -212,4 +235,19 @@ fn print_discovery(call: &mut Call<'_>, discovery: &Discovery) -> Outcome {
         }
     }
     call.print(discovery, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_join_shows_its_progress_once_something_has_come() {
+        let line = |retained, session_bytes| {
+            join_progress(&JoinProgress { retained, session_bytes, session_bytes_total: Some(3 << 20) })
+        };
+        assert_eq!(line(0, None), None);
+        assert_eq!(line(7, None).unwrap(), "joining: this node has 7 retained messages");
+        assert!(line(0, Some(1 << 20)).unwrap().ends_with(", and 1.00M of 3.00M of the replicated sessions"));
+    }
 }

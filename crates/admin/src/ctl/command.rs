@@ -1,13 +1,20 @@
 //! A row of the table of commands, and the call of a command.
 
 use std::io::{self, Write};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
+use std::time::Duration;
 
+use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::api_client::ApiClient;
 use super::failure::{Failure, Outcome};
+
+/// Interval of the messages about the progress.
+const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
 
 pub(super) struct Command {
     /// The words of the command. Words in angle brackets are arguments. `[Options]` at the end takes all further words.
@@ -78,6 +85,35 @@ impl Call<'_> {
             self.out.write_all(text.as_ref().as_bytes())?;
         }
         Ok(())
+    }
+
+    /// Requests a change that may take up to `limit`. Meanwhile standard error shows the lines of `progress`.
+    pub fn watch<T: DeserializeOwned + Send>(
+        &mut self,
+        path: &str,
+        body: Option<Value>,
+        limit: Duration,
+        progress: impl Fn(&mut ApiClient) -> Option<String>,
+    ) -> Result<T, Failure> {
+        let mut job = self.api.another();
+        job.allow(limit);
+        let (done, answer) = channel();
+        thread::scope(|scope| {
+            scope.spawn(move || drop(done.send(job.send(Method::POST, path, body))));
+            loop {
+                match answer.recv_timeout(REPORT_EVERY) {
+                    Ok(answer) => return answer,
+                    Err(RecvTimeoutError::Disconnected) => {
+                        return Err(Failure::Broken("the request has failed".into()));
+                    }
+                    Err(RecvTimeoutError::Timeout) => {}
+                }
+                if let Some(line) = progress(&mut self.api) {
+                    // The progress is no part of the output. This thread may hold the lock of standard error already.
+                    let _ = writeln!(io::stderr(), "{line}");
+                }
+            }
+        })
     }
 
     /// Prints a list of any length, page by page as it arrives. `line` formats an item.

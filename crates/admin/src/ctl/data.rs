@@ -1,11 +1,7 @@
 //! Commands about exports: `data`.
 
-use std::io::{self, Write};
-use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::thread;
 use std::time::Duration;
 
-use hyper::Method;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -17,9 +13,6 @@ use crate::transfer::{Imported, Progress};
 
 /// Time limit for an export or import. A million users take minutes.
 const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
-
-/// Interval of the messages about the progress.
-const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "data export" => |call| export(call, ""), "Export users, acls, bans and accounts to a file";
@@ -77,25 +70,9 @@ fn watched<T: DeserializeOwned + Send>(
     path: &str,
     body: Option<Value>,
 ) -> Result<T, Failure> {
-    let mut job = call.api.another();
-    job.allow(JOB_TIMEOUT);
-    let (done, answer) = channel();
-    thread::scope(|scope| {
-        scope.spawn(move || drop(done.send(job.send(Method::POST, path, body))));
-        loop {
-            match answer.recv_timeout(REPORT_EVERY) {
-                Ok(answer) => return answer,
-                Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Failure::Broken("the request has failed".into()));
-                }
-                Err(RecvTimeoutError::Timeout) => {}
-            }
-            if let Ok(Progress { job: Some(job), done, total }) = call.api.get("/api/v4/data/progress") {
-                let far =
-                    if total == 0 { "reading".to_owned() } else { format!("{done} of {total} entries") };
-                // The progress is no part of the output. This thread may hold the lock of standard error already.
-                let _ = writeln!(io::stderr(), "{job}: {far}");
-            }
-        }
+    call.watch(path, body, JOB_TIMEOUT, |api| {
+        let Progress { job, done, total } = api.get("/api/v4/data/progress").ok()?;
+        let far = if total == 0 { "reading".to_owned() } else { format!("{done} of {total} entries") };
+        Some(format!("{}: {far}", job?))
     })
 }

@@ -32,6 +32,7 @@ mod node;
 mod options;
 mod retained;
 mod rules;
+mod sessions;
 mod subscriptions;
 pub(crate) mod term;
 #[cfg(test)]
@@ -56,6 +57,7 @@ static TOPICS: &[&[Command]] = &[
     node::COMMANDS,
     cluster::COMMANDS,
     clients::COMMANDS,
+    sessions::COMMANDS,
     subscriptions::COMMANDS,
     durable::COMMANDS,
     draining::COMMANDS,

@@ -28,14 +28,17 @@ impl Parameter {
     }
 }
 
+pub(super) fn invalid(why: &str) -> Failure {
+    Failure::message("bad_parameter", why, format!("Invalid options: {}\n", plain(why)))
+}
+
 /// Returns the body of the request.
 pub(super) fn parse(
     words: &[&str],
     arguments: &[Parameter],
     options: &[Parameter],
 ) -> Result<Value, Failure> {
-    let invalid =
-        |why: String| Failure::message("bad_parameter", &why, format!("Invalid options: {}\n", plain(&why)));
+    let invalid = |why: String| invalid(&why);
     let (mut words, mut arguments, mut body) = (words.iter().copied(), arguments.iter(), json!({}));
     while let Some(word) = words.next() {
         let (parameter, text) = if let Some(option) =

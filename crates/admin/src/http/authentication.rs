@@ -294,6 +294,7 @@ pub(super) async fn check_login(
 fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     const OF_OPERATORS: &[&str] = &[
         "clients",
+        "sessions",
         "mqtt",
         "banned",
         "trace",
@@ -409,6 +410,7 @@ mod tests {
         assert_eq!(role(Method::GET, "/api/v4/audit"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/data/file/x"), Role::Administrator);
         assert_eq!(role(Method::DELETE, "/api/v4/clients/x"), Role::Operator);
+        assert_eq!(role(Method::POST, "/api/v4/sessions/end"), Role::Operator);
         assert_eq!(role(Method::DELETE, "/api/v4/nodes/emqx@a/clients/x"), Role::Operator);
         assert_eq!(role(Method::POST, "/api/v4/clients-of-tomorrow"), Role::Administrator);
         assert_eq!(role(Method::POST, "/api/v4/cluster/leave"), Role::Administrator);

@@ -215,7 +215,7 @@ fn durable_command() -> Command {
                 .action(ArgAction::Append),
         )
         .arg(
-            option("parts", None, "rate,peers,fail-over,fan-out,size,queue,restart,backlog-1,backlog-3,returning,new-node,connect", "the parts, with commas between")
+            option("parts", None, "rate,peers,fail-over,fan-out,broadcasts,pause,small,size,queue,restart,backlog-1,backlog-3,returning,new-node,connect", "the parts, with commas between")
                 .value_delimiter(',')
                 .value_parser(part_names(durable::PARTS)),
         )

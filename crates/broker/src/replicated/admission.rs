@@ -9,15 +9,22 @@ use std::sync::Arc;
 
 use crate::routes::{Member, Table};
 
-/// A filter with fewer subscriptions has no weight.
+/// A filter with fewer subscriptions has no weight, unless it has more wildcards. Only so many filters with few wildcards can match one
+/// topic: about the square of its levels.
 const WEIGHT_MIN: u64 = 16;
+const WILDCARDS_FEW: usize = 2;
 /// The unconfirmed weight of a shard, in slices of the replica, at which its publishers are slowed and at which they are refused.
 const SLICES_MANY: u64 = 32;
 const SLICES_MAX: u64 = 512;
 
 /// The weight of a filter. It is a power of two, so that it seldom changes.
-pub(super) fn weight_of(subscriptions: u64) -> u32 {
-    if subscriptions < WEIGHT_MIN { 0 } else { subscriptions.next_power_of_two().min(1 << 31) as u32 }
+pub(super) fn weight_of(filter: &str, subscriptions: u64) -> u32 {
+    let has_few_wildcards = || filter.matches(['+', '#']).count() <= WILDCARDS_FEW;
+    if subscriptions == 0 || (subscriptions < WEIGHT_MIN && has_few_wildcards()) {
+        0
+    } else {
+        subscriptions.next_power_of_two().min(1 << 31) as u32
+    }
 }
 
 /// Filters, each with a number.
@@ -103,6 +110,8 @@ pub(crate) enum Scarcity {
 pub(crate) struct Backlogs {
     pub filters: FilterSums,
     pub buffers: BTreeSet<Arc<str>>,
+    /// The delayed messages are such a backlog.
+    pub has_delayed: bool,
 }
 
 impl Scarcity {
@@ -117,6 +126,10 @@ impl Scarcity {
 
     pub fn refuses_buffer(&self, id: &str) -> bool {
         self.refuses(|backlogs| backlogs.buffers.contains(id))
+    }
+
+    pub fn refuses_delayed(&self) -> bool {
+        self.refuses(|backlogs| backlogs.has_delayed)
     }
 
     fn refuses(&self, is_listed: impl FnOnce(&Backlogs) -> bool) -> bool {

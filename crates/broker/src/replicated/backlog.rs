@@ -1,16 +1,24 @@
-//! A long list of items in little memory: about 17 bytes for each, as it is encoded relative to the one before. Copies share their
-//! blocks. Images have the same encoding, so it is a format on disk and on the wire.
+//! A long list of items in little memory: about 18 bytes for each, as it is encoded relative to the one before. Copies share their
+//! blocks, and so do the backlogs that have got the same broadcasts: see [`BlockPool`]. Images have the same encoding, so it is a format on disk and on the wire.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::hash::BuildHasher;
+use std::sync::{Arc, Weak};
 
 use consensus::{Blob, codec};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 
 use super::item::{Item, Stored};
 
 const BLOCK_BYTES: usize = 4 << 10;
 const ITEM_BYTES_MAX: usize = 80;
+/// One message in so many begins a block in each backlog. So their later blocks are equal, whatever they had before.
+const BOUNDARY_ODDS: u64 = 128;
+/// A shared block of this size is not copied for a further item.
+const COPIED_BYTES_MAX: usize = 1 << 10;
+const POOL_BLOCKS_MAX: usize = 16_384;
 
 /// The first byte of an item has the QoS of its message, and these flags.
 const STORED: u8 = 4;
@@ -79,6 +87,8 @@ struct Block {
     len: u16,
     /// False if no item has QoS 0.
     may_have_qos0: bool,
+    /// A [`BlockPool`] has seen its bytes.
+    is_pooled: bool,
     /// Before that item, and behind the last one.
     first: Cursor,
     last: Cursor,
@@ -90,6 +100,33 @@ impl Block {
     fn iter(&self) -> impl Iterator<Item = Item> {
         let (mut cursor, mut rest) = (self.first, &self.bytes[self.start as usize..]);
         std::iter::from_fn(move || cursor.take(&mut rest))
+    }
+
+    fn ends_before(&self, item: &Item) -> bool {
+        let is_shared = self.bytes.len() >= COPIED_BYTES_MAX && Arc::strong_count(&self.bytes) > 1;
+        // Equal messages have one checksum, but not one address.
+        let hash = |Stored { blob, .. }| (blob.sum ^ blob.address).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        is_shared
+            || self.bytes.len() + ITEM_BYTES_MAX > BLOCK_BYTES
+            || item.stored.is_some_and(|stored| hash(stored) % BOUNDARY_ODDS == 0)
+    }
+}
+
+/// Recent blocks by a hash of their bytes. With it, a burst of broadcasts takes about 2 bytes for each message and queue (ADR 0060).
+#[derive(Default)]
+pub(super) struct BlockPool(HashMap<u64, Weak<Vec<u8>>, FixedState>);
+
+impl BlockPool {
+    fn intern(&mut self, block: &mut Block) {
+        if self.0.len() >= POOL_BLOCKS_MAX {
+            self.0.clear();
+        }
+        let known = self.0.entry(FixedState::default().hash_one(&block.bytes)).or_default();
+        match known.upgrade().filter(|known| *known == block.bytes) {
+            Some(known) => block.bytes = known,
+            None => *known = Arc::downgrade(&block.bytes),
+        }
+        block.is_pooled = true;
     }
 }
 
@@ -110,6 +147,20 @@ impl Backlog {
     pub fn push(&mut self, item: &Item) {
         self.count(item, 1);
         append(&mut self.blocks, item);
+    }
+
+    /// Shares the blocks at its end that have changed with other backlogs.
+    pub fn share_end(&mut self, pool: &mut BlockPool) {
+        self.blocks
+            .iter_mut()
+            .rev()
+            .take_while(|block| !block.is_pooled)
+            .for_each(|block| pool.intern(block));
+    }
+
+    /// The same after a change in any place.
+    pub fn share_all(&mut self, pool: &mut BlockPool) {
+        self.blocks.iter_mut().filter(|block| !block.is_pooled).for_each(|block| pool.intern(block));
     }
 
     pub fn front(&self) -> Option<Item> {
@@ -217,20 +268,26 @@ impl Backlog {
 }
 
 fn append(blocks: &mut VecDeque<Block>, item: &Item) {
-    if blocks.back().is_none_or(|block| block.bytes.len() + ITEM_BYTES_MAX > BLOCK_BYTES) {
-        // Most queues are short, and a long one fills its blocks.
-        let capacity = if blocks.len() < 2 { 32 } else { BLOCK_BYTES };
-        blocks.reserve_exact(usize::from(blocks.is_empty()));
-        blocks.push_back(Block {
-            bytes: Arc::new(Vec::with_capacity(capacity)),
-            expires_at: u64::MAX,
-            ..Block::default()
-        });
+    if blocks.back().is_none_or(|block| block.ends_before(item)) {
+        blocks
+            .back_mut()
+            .and_then(|block| Arc::get_mut(&mut block.bytes))
+            .into_iter()
+            .for_each(Vec::shrink_to_fit);
+        if blocks.len() == blocks.capacity() {
+            // Most queues are short.
+            blocks.reserve_exact(1 + blocks.len() / 4);
+        }
+        // The bytes do not depend on the position of the first item.
+        let first = Cursor { position: item.position, ..Cursor::default() };
+        let bytes = Arc::new(Vec::with_capacity(2 * ITEM_BYTES_MAX));
+        blocks.push_back(Block { bytes, first, last: first, expires_at: u64::MAX, ..Block::default() });
     }
     if let Some(block) = blocks.back_mut() {
         block.last.put(Arc::make_mut(&mut block.bytes), item);
         block.may_have_qos0 |= item.qos() == 0;
         (block.len, block.expires_at) = (block.len + 1, block.expires_at.min(item.expires_at()));
+        block.is_pooled = false;
     }
 }
 
@@ -258,7 +315,33 @@ mod tests {
     }
 
     #[test]
+    fn backlogs_with_the_same_broadcasts_share_their_memory() {
+        let (mut rng, mut pool) = (Rng::new(1), BlockPool::default());
+        let own = |n: u64| (0..n % 3).map(|position| Item { position, ..item(&mut Rng::new(n)) }).collect();
+        let mut all: Vec<Backlog> = (0..100).map(own).collect();
+        let broadcast = |n: u64, sum, position| {
+            let blob = Blob { address: 200 * n, len: 100, sum };
+            let stored = Some(Stored { blob, created: n, expiry: None, retained: None, qos: 1 });
+            Item { position, stored, options: 1, ..Item::default() }
+        };
+        let sums: Vec<u64> = (0..4_000).map(|_| rng.next()).collect();
+        for (sum, n) in sums.iter().zip(0..) {
+            for (backlog, first) in all.iter_mut().zip(10..) {
+                backlog.push(&broadcast(n, *sum, first + n));
+                backlog.share_end(&mut pool);
+            }
+        }
+        let blocks = || all.iter().flat_map(|backlog| &backlog.blocks);
+        let share =
+            |block: &Block| size_of::<Block>() + block.bytes.capacity() / Arc::strong_count(&block.bytes);
+        let bytes: usize = blocks().map(share).sum();
+        assert!(bytes < 3 * 100 * 4_000, "{bytes}");
+        assert!(all[7].since(17).eq(sums.iter().zip(0..).map(|(sum, n)| broadcast(n, *sum, 17 + n))));
+    }
+
+    #[test]
     fn it_behaves_like_a_plain_list() {
+        let mut pool = BlockPool::default();
         let (mut rng, mut backlog, mut plain) = (Rng::new(1), Backlog::default(), VecDeque::new());
         for _ in 0..300 {
             let (new, unix): (Vec<Item>, _) =
@@ -273,6 +356,7 @@ mod tests {
                 2 => _ = (backlog.remove_expired(unix), plain.retain(|item| item.expires_at() > unix)),
                 _ => new.iter().for_each(|_| assert_eq!(backlog.pop(), plain.pop_front())),
             }
+            backlog.share_all(&mut pool);
             assert!(
                 copy.iter(0).eq(before) && backlog.iter(new.len()).eq(plain.iter().copied().skip(new.len()))
             );

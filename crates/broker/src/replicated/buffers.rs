@@ -116,7 +116,7 @@ impl Replica {
                 let Some(slot) = slot else {
                     return self.consumers.answers.push((query, BufferAnswer::Applied(0)));
                 };
-                let queue = &self.sessions().table[slot].queue;
+                let queue = self.sessions().table[slot].queue();
                 if let LetterQuery::List { skip, limit } = what {
                     let end = (queue.len() as usize).saturating_sub(skip);
                     let count = limit.min(LETTERS_MAX).min(end);
@@ -182,7 +182,7 @@ impl Replica {
                 .is_some_and(&is_wanted)
             {
                 Extension::Buffer(&session.id, BufferRequest::Delete).put(out);
-                count += session.queue.len();
+                count += session.queue().len();
             }
         }
         count
@@ -228,8 +228,8 @@ impl Replica {
         let Some(slot) = sessions.find_buffer(&buffer.id) else {
             return (BufferStatus { is_absent: self.mode != Mode::Waiting, ..BufferStatus::default() }, None);
         };
-        let (lease, queue) = (Lease::of(&sessions.table[slot]), &sessions.table[slot].queue);
-        let dead = sessions.find_buffer(&buffer.dead_id).map(|slot| &sessions.table[slot].queue);
+        let (lease, queue) = (Lease::of(&sessions.table[slot]), sessions.table[slot].queue());
+        let dead = sessions.find_buffer(&buffer.dead_id).map(|slot| sessions.table[slot].queue());
         let status = BufferStatus {
             is_absent: false,
             // Before that, the journal may have a lease that has long ended.
@@ -239,7 +239,7 @@ impl Replica {
                     && self.is_preferred_for(&buffer.id)),
             is_owner_failing: lease.is_failing,
             records: queue.len(),
-            dead_letters: dead.map_or(0, |dead| dead.len()),
+            dead_letters: dead.as_ref().map_or(0, |dead| dead.len()),
             bytes: queue.bytes() + dead.map_or(0, |dead| dead.bytes()),
             oldest: queue.iter(0).find_map(|item| Some(Epoch(item.stored?.created))),
         };
@@ -301,7 +301,7 @@ impl Replica {
             let tenure = (self.consumers.history, lease.since);
             let cursor = consumer.poll.cursor.filter(|cursor| cursor.tenure == tenure);
             let (queue, first) =
-                (&self.sessions().table[slot].queue, cursor.map_or(0, |cursor| cursor.position));
+                (self.sessions().table[slot].queue(), cursor.map_or(0, |cursor| cursor.position));
             items = within(queue.since(first), consumer.poll.room.min(READ_BYTES));
             let position = items.last().map_or(first, |last| last.position + 1);
             (reading.cursor, reading.is_sequel) = (Some(Cursor { tenure, position }), cursor.is_some());

@@ -108,7 +108,7 @@ pub(super) struct Filters {
     attached: usize,
     /// By `$share/<group>/<filter>` or `$queue/<filter>`.
     pub groups: BTreeMap<Arc<str>, Members>,
-    /// The plain filters with many subscriptions, each with their number rounded up, and whether the shards know that.
+    /// The plain filters that have a weight, each with that, and whether the shards know that.
     pub weights: BTreeMap<Arc<str>, u32>,
     pub has_told_weights: bool,
     /// Changes that the shards do not know. `None`: they need all routes anew.
@@ -140,6 +140,13 @@ impl Filters {
             into.sort_unstable_by_key(|target| target.options().pack());
         }
         filters
+    }
+
+    /// The number of plain subscriptions to a topic.
+    pub fn count(&self, topic: &str) -> usize {
+        let mut count = 0;
+        self.plain.matches(topic, |_, targets| count += targets.len());
+        count
     }
 
     /// The number of filters for which no shard has a route.
@@ -199,8 +206,8 @@ impl Filters {
         if count == 0 {
             self.demands.remove(id.0 as usize);
         }
-        let weight = weight_of(count);
-        if weight != weight_of(count.saturating_add_signed(-change)) {
+        let weight = weight_of(filter, count);
+        if change != 0 && weight != weight_of(filter, count.saturating_add_signed(-change)) {
             self.weights.remove(filter);
             self.weights.extend((weight > 0).then(|| (Arc::clone(filter), weight)));
             self.has_told_weights = false;

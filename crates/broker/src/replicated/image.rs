@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::backlog::Cursor;
 use super::item::{Item, Stored};
 use super::pace::Pace;
+use super::queue::Queue;
 use super::session::Session;
 use super::sessions::delayed::DelayedRecord;
 use super::sessions::wills::WillRecord;
@@ -49,13 +50,8 @@ struct SessionRecord<'a> {
 }
 
 impl<'a> SessionRecord<'a> {
-    fn new(slot: u32, session: &'a Session) -> SessionRecord<'a> {
-        SessionRecord {
-            slot,
-            session: Cow::Borrowed(session),
-            next: session.queue.next,
-            handed: session.queue.handed,
-        }
+    fn new(slot: u32, session: &'a Session, queue: &Queue) -> SessionRecord<'a> {
+        SessionRecord { slot, session: Cow::Borrowed(session), next: queue.next, handed: queue.handed }
     }
 }
 
@@ -91,9 +87,9 @@ impl consensus::Image for Image {
         {
             match (step.is_first, step.owner, step.session) {
                 (true, Owner::Session(slot), Some(session)) => {
-                    codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session)));
-                    if session.queue.pace != Pace::NONE {
-                        codec::put(&mut piece, &Record::Pace(session.queue.pace));
+                    codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session, &step.queue)));
+                    if step.queue.pace != Pace::NONE {
+                        codec::put(&mut piece, &Record::Pace(step.queue.pace));
                     }
                 }
                 (true, Owner::Group(key), _) => codec::put(&mut piece, &Record::Group(key)),
@@ -147,7 +143,8 @@ impl Loader {
                 Record::Session(record) => self.add_session(record)?,
                 Record::Pace(pace) => {
                     let session = &mut self.sessions.table[self.owner.as_ref()?.slot()?];
-                    (session.queue.limits, session.queue.pace) = (session.limits(), pace);
+                    let (limits, queue) = (session.limits(), session.queue_mut());
+                    (queue.limits, queue.pace) = (limits, pace);
                 }
                 Record::Group(key) => self.owner = Some(Owner::Group(key.into())),
                 Record::Will(record) => self.sessions.wills.load(record),
@@ -183,7 +180,8 @@ impl Loader {
         (self.owner.replace(Owner::Session(slot)) < self.owner && slot < SLOTS_MAX && is_sorted)
             .then_some(())?;
         let mut session = session.into_owned();
-        (session.queue.next, session.queue.handed) = (next, handed);
+        let queue = session.queue_mut();
+        (queue.next, queue.handed) = (next, handed);
         self.sessions.insert(slot, session);
         Some(())
     }

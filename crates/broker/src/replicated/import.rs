@@ -2,13 +2,13 @@
 //! sessions go first. The messages follow in the order of the journal, each once for all its queues.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
 use consensus::{Blob, Contents, Draft, Fork};
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, BlockPool};
 use super::item::Item;
 use super::queue::{Queue, packet_id};
 use super::request::{Adopted, Checked, Extension, Recipient, Request, Terms};
@@ -22,6 +22,20 @@ const PROPOSAL_BYTES: usize = 256 << 10;
 
 /// The queues of the history that goes on. Their messages are not imported again.
 pub struct Known(Walk);
+
+/// The sessions and messages that a history has got behind its fork.
+pub struct Remainder {
+    fork: Fork,
+    sessions: Vec<LeftSession>,
+    groups: Vec<(Arc<str>, Source)>,
+}
+
+struct LeftSession {
+    source: Source,
+    /// They create the session, and are needed also without a message.
+    requests: Box<[u8]>,
+    is_needed: bool,
+}
 
 /// The proposals of an import. They need the current rules.
 #[derive(Default)]
@@ -56,37 +70,82 @@ impl Sessions {
         Known(Walk::new(self))
     }
 
-    pub fn import(&self, fork: Fork, Known(known): Known) -> Import {
-        let sessions = (0..known.pages.end()).filter_map(|slot| known.pages.get(slot));
-        let queues: BTreeMap<&str, &Queue> =
-            sessions.filter(|s| s.queue.len() > 0).map(|s| (&*s.id, &s.queue)).collect();
-        let mut import = Import::default();
+    /// The part of this state that another history may lack. It does not need the state, so the memory is free for the other one.
+    pub fn since(&self, fork: Fork) -> Remainder {
+        let mut remainder = Remainder { fork, sessions: Vec::new(), groups: Vec::new() };
+        let mut pool = BlockPool::default();
         for (_, session) in self.table.iter() {
-            let items = lacking(&session.queue, queues.get(&*session.id).copied(), fork);
+            let mut items = candidates(&session.queue(), fork);
+            items.share_all(&mut pool);
             let has_work = session.subscriptions.iter().any(|s| self.work_queues.contains_key(&s.filter));
-            if items.len > 0 || has_work || was_used(session, fork) {
-                put_session(&mut import.sessions, session, fork);
+            let is_needed = has_work || was_used(session, fork);
+            if items.len > 0 || is_needed {
+                let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
+                let groups = filters.map(|s| (tag_of(&s.filter), s.filter.clone())).collect();
+                let mut requests = Vec::new();
+                put_session(&mut requests, session, fork);
+                let source = Source { client: Arc::from(&*session.id), groups, items };
+                remainder.sessions.push(LeftSession { source, requests: requests.into(), is_needed });
             }
-            let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
-            let groups = filters.map(|s| (tag_of(&s.filter), s.filter.clone())).collect();
-            import.add(Source { client: Arc::from(&*session.id), groups, items });
         }
         for (key, queue) in &self.work_queues {
-            let (groups, items) =
-                ([(tag_of(key), key.clone())].into(), lacking(queue, known.groups.get(key), fork));
-            import.add(Source { client: Arc::default(), groups, items });
+            let (groups, items) = ([(tag_of(key), key.clone())].into(), candidates(queue, fork));
+            remainder.groups.push((key.clone(), Source { client: Arc::default(), groups, items }));
         }
-        import
+        remainder
     }
 
     /// Proposals with the sessions that a client has used since the fork, without their messages. Nodes of format 1 know them too.
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
         for (_, session) in self.table.iter().filter(|(_, session)| was_used(session, fork)) {
-            put_session(&mut proposals, session, fork);
+            put_session(next_proposal(&mut proposals), session, fork);
         }
         proposals.into()
     }
+}
+
+impl Remainder {
+    pub fn import(self, Known(known): Known) -> Import {
+        let ids: BTreeSet<&str> = self.sessions.iter().map(|left| &*left.source.client).collect();
+        let sessions = (0..known.pages.end()).filter_map(|slot| known.pages.get(slot));
+        let sessions: BTreeMap<&str, &Session> =
+            sessions.filter(|s| ids.contains(&*s.id)).map(|s| (&*s.id, s)).collect();
+        let (mut import, mut pool) = (Import::default(), BlockPool::default());
+        for LeftSession { mut source, requests, is_needed } in self.sessions {
+            let other = sessions.get(&*source.client).map(|session| session.queue());
+            source.items = lacking(source.items, other.as_deref(), self.fork);
+            source.items.share_all(&mut pool);
+            if source.items.len > 0 || is_needed {
+                next_proposal(&mut import.sessions).extend_from_slice(&requests);
+            }
+            import.add(source);
+        }
+        for (key, source) in self.groups {
+            import.add(Source { items: lacking(source.items, known.groups.get(&key), self.fork), ..source });
+        }
+        import
+    }
+}
+
+fn next_proposal(proposals: &mut VecDeque<Vec<u8>>) -> &mut Vec<u8> {
+    if proposals.back().is_none_or(|last| last.len() >= PROPOSAL_BYTES) {
+        proposals.push_back(Vec::new());
+    }
+    proposals.back_mut().expect("there is a proposal")
+}
+
+/// The messages from behind the fork, and the earlier ones that equal any of them.
+fn candidates(queue: &Queue, fork: Fork) -> Backlog {
+    let blobs = || queue.iter(0).filter_map(|item| Some(item.stored?.blob));
+    if blobs().all(|blob| blob.address >= fork.address) {
+        let mut all = queue.backlog.clone();
+        all.prepend(queue.window.iter().copied().collect());
+        return all;
+    }
+    let later: BTreeSet<u64> =
+        blobs().filter(|blob| blob.address >= fork.address).map(|blob| blob.sum).collect();
+    queue.iter(0).filter(|item| item.stored.is_some_and(|it| later.contains(&it.blob.sum))).collect()
 }
 
 fn was_used(session: &Session, fork: Fork) -> bool {
@@ -94,7 +153,7 @@ fn was_used(session: &Session, fork: Fork) -> bool {
 }
 
 /// The messages from behind the fork that the other queue does not have.
-fn lacking(own: &Queue, other: Option<&Queue>, fork: Fork) -> Backlog {
+fn lacking(mut own: Backlog, other: Option<&Queue>, fork: Fork) -> Backlog {
     let mut there: Vec<u64> = other
         .into_iter()
         .flat_map(|queue| queue.iter(0))
@@ -110,27 +169,24 @@ fn lacking(own: &Queue, other: Option<&Queue>, fork: Fork) -> Backlog {
         matched[first] += u32::from(is_there);
         is_there
     };
-    own.iter(0)
-        .filter(|item| item.stored.is_some_and(|it| !is_there(it.blob) && it.blob.address >= fork.address))
-        .collect()
+    own.retain(|item| item.stored.is_some_and(|it| !is_there(it.blob) && it.blob.address >= fork.address));
+    own
 }
 
-fn put_session(proposals: &mut VecDeque<Vec<u8>>, session: &Session, fork: Fork) {
+fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork) {
     let terms = Terms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
     // The other side knows the will of an earlier connection.
     let will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
     // The client may hold these identifiers. It would take a later message with one of them for a repetition.
-    let held = session.queue.window.iter().filter(|item| item.qos() == 2);
+    let queue = session.queue();
+    let held = queue.window.iter().filter(|item| item.qos() == 2);
     let messages = held.map(|item| (packet_id(item.position), None, item.options, 0)).collect();
     let (subscriptions, awaiting_rel) = (session.subscriptions.to_vec(), Vec::new());
-    let mut out = proposals.pop_back_if(|last| last.len() < PROPOSAL_BYTES).unwrap_or_default();
-    Extension::Import { subscribes: fork.index == 0 || session.has_been_attached_since(fork.index) }
-        .put(&mut out);
+    Extension::Import { subscribes: fork.index == 0 || session.has_been_attached_since(fork.index) }.put(out);
     codec::put(
-        &mut out,
+        out,
         &Request::Adopt(Box::new(Adopted { terms, subscriptions, will, awaiting_rel, messages })),
     );
-    proposals.push_back(out);
 }
 
 impl Import {

@@ -7,6 +7,7 @@ use mqtt::QoS;
 use mqtt::topic::ParsedFilter;
 
 use super::Replica;
+use super::replica::Tag;
 use super::request::{Change, Facts, Request, Subscription};
 use super::session::{Presence, Session};
 use crate::groups::shared_key;
@@ -14,6 +15,9 @@ use crate::linked::{FilterPage, PAGE_FILTERS, is_link};
 use crate::routes::shared;
 use crate::stats::Gauges;
 use crate::{ClientFacts, ClientIdentity, ClientInfo, Gateway, Options, Protocol, SubscriptionInfo};
+
+/// With the longest client ids that is 16 MiB.
+const ENDS_A_PROPOSAL: usize = 256;
 
 /// A session that this node lists.
 struct Listed<'a> {
@@ -28,8 +32,8 @@ impl<'a> Listed<'a> {
     }
 
     fn facts(&self) -> ClientFacts<'a> {
-        let Listed { session, facts, .. } = self;
-        let queue = &session.queue;
+        let Listed { session, facts, disconnected_at } = self;
+        let queue = session.queue();
         ClientFacts {
             identity: ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer },
             protocol: Protocol::new(facts.level, Gateway::of_listener(facts.listener)),
@@ -38,8 +42,10 @@ impl<'a> Listed<'a> {
             clean_start: facts.clean_start,
             created_at: session.created_at,
             connected_at: facts.connected_at,
+            disconnected_at: Some(*disconnected_at),
             subscriptions: session.subscriptions.len(),
             mqueue_len: queue.backlog.len as usize,
+            mqueue_bytes: queue.backlog.bytes,
             mqueue_dropped: session.dropped.into(),
         }
     }
@@ -125,7 +131,7 @@ impl Replica {
 
     pub fn client(&self, id: &str) -> Option<ClientInfo> {
         let listed = self.listed(id)?;
-        let ClientFacts { protocol, mqueue_len, mqueue_dropped, .. } = listed.facts();
+        let ClientFacts { protocol, mqueue_len, mqueue_bytes, mqueue_dropped, .. } = listed.facts();
         let Listed { session, facts, disconnected_at } = listed;
         Some(ClientInfo {
             client_id: id.to_owned(),
@@ -146,9 +152,10 @@ impl Replica {
             expiry_interval: session.rules.expiry,
             subscriptions: session.subscriptions.len(),
             subscriptions_max: 0,
-            inflight: session.queue.window.len(),
+            inflight: session.queue().window.len(),
             inflight_max: 0,
             mqueue_len,
+            mqueue_bytes,
             mqueue_max: session.limits().count as usize,
             mqueue_dropped,
             awaiting_rel: session.awaiting_rel.len(),
@@ -200,14 +207,23 @@ impl Replica {
         self.change(id, change)
     }
 
+    /// Returns the ids of the sessions whose end is proposed.
+    pub fn end_absent(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
+        let ids: Vec<_> = ids.iter().filter(|id| self.listed(id).is_some()).cloned().collect();
+        for some in ids.chunks(ENDS_A_PROPOSAL) {
+            let mut requests = Vec::new();
+            some.iter().for_each(|id| codec::put(&mut requests, &Request::Absent(id, Change::End)));
+            self.group.propose(Tag::Replica, requests);
+        }
+        ids
+    }
+
     pub fn ban(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
         let all = id.is_none().then(|| 0..self.sessions().table.pages.end());
         let listed = all.into_iter().flatten().filter_map(|slot| self.listed_at(slot));
         let listed = listed.chain(id.and_then(|id| self.listed(id)));
         let banned = listed.filter(|listed| listed.facts.can_be_banned && matches(&listed.facts().identity));
-        for (id, _) in banned.map(Listed::entry).collect::<Vec<_>>() {
-            self.kick(&id);
-        }
+        self.end_absent(&banned.map(|listed| listed.entry().0).collect::<Vec<_>>());
     }
 
     pub fn subscribe_for(&mut self, id: &str, text: &str, qos: QoS) -> bool {

@@ -70,6 +70,15 @@ pub(crate) enum Notice {
         key: Arc<str>,
         is_in_charge: bool,
     },
+    /// Whether all members keep their sessions elsewhere, so that replicated ones may go back into memory.
+    Unwanted(bool),
+    /// Asks for [`super::request::Extension::Flushed`].
+    Flush {
+        index: u64,
+        shards: u16,
+    },
+    /// All requests that any shard of the cluster had made before the flush of this round are applied.
+    Flushed(u64),
     /// The Raft log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
     RenewWills,
     /// The Raft log has published the will of the connection with this client id and stamp.

@@ -20,6 +20,7 @@ use super::request::{
     Address, Batch, Change, Checked, Extension, Handle, Probe, Publisher, Request, withdraw,
 };
 use super::run;
+use super::switch_back::{Overlap, Step, SwitchBack};
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
@@ -58,6 +59,8 @@ pub(crate) struct Attachment {
     pub is_member: bool,
     /// The Raft log has to learn when its messages of QoS 0 have left.
     pub has_qos0: bool,
+    /// Set while the session goes back into memory.
+    pub switch: Option<Box<Overlap>>,
 }
 
 /// A session that the Raft log has attached, and that the shard has not opened yet.
@@ -189,6 +192,7 @@ pub(crate) struct Outbox {
     pub adopts_all: bool,
     /// The batch with the last session that has moved.
     pub last_adoption: u64,
+    pub switch_back: SwitchBack,
     sweep_at: Now,
     /// Messages that nobody waits for and that had no capacity.
     pub dropped: u64,
@@ -211,6 +215,20 @@ impl Outbox {
         };
         self.ids.as_ref().is_none_or(may_contain)
             || (!self.releasing.is_empty() && self.releasing.contains_key(id))
+    }
+
+    /// The time of the next step on the way back into memory.
+    #[inline]
+    pub fn switch_back_at(&self) -> Option<Now> {
+        let SwitchBack { is_wanted, step, due_at, .. } = self.switch_back;
+        let begins = is_wanted && !self.adopts_all && !self.attachments.is_empty();
+        (begins || step != Step::Idle).then_some(due_at).filter(|at| at.0 < u64::MAX)
+    }
+
+    /// True while some replicated sessions need the live copies of their messages.
+    #[inline]
+    pub fn holds_live_copies(&self) -> bool {
+        self.switch_back.step >= Step::Flushing
     }
 
     pub fn attachment(&mut self, slot: u32) -> Option<&mut Attachment> {
@@ -586,7 +604,7 @@ impl Outbox {
             || !self.pings.is_empty()
             || !self.open_wills.is_empty()
             || self.has_wills_to_send();
-        sweeps.then_some(self.sweep_at).into_iter().chain(self.send_at).min()
+        sweeps.then_some(self.sweep_at).into_iter().chain(self.send_at).chain(self.switch_back_at()).min()
     }
 
     /// Gives up the capacity of a peak.

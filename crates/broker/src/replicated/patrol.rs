@@ -36,7 +36,7 @@ pub struct QueueMetrics {
 }
 
 impl QueueMetrics {
-    pub(super) fn new((name, queue): (&str, &Queue)) -> QueueMetrics {
+    pub(super) fn new(name: &str, queue: &Queue) -> QueueMetrics {
         let (messages, bytes, oldest, limits) =
             (queue.len(), queue.bytes(), oldest(queue).unwrap_or(0), queue.limits);
         QueueMetrics {
@@ -67,11 +67,11 @@ impl Survey {
     fn add(&mut self, name: &str, queue: &Queue) {
         let Some(created) = oldest(queue) else { return };
         if self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
-            self.oldest = Some(QueueMetrics::new((name, queue)));
+            self.oldest = Some(QueueMetrics::new(name, queue));
         }
         let rank = self.largest.partition_point(|other| other.bytes >= queue.bytes());
         if rank < LISTED_MAX {
-            self.largest.insert(rank, QueueMetrics::new((name, queue)));
+            self.largest.insert(rank, QueueMetrics::new(name, queue));
             self.largest.truncate(LISTED_MAX);
         }
     }
@@ -110,7 +110,7 @@ impl Patrol {
                     (std::mem::take(&mut self.unfinished), now.at >= self.expire_at);
                 break;
             };
-            self.unfinished.add(name, queue);
+            self.unfinished.add(name, &queue);
             if self.expires && queue.backlog.may_have_expired(now.unix) {
                 owner.slot().map_or(Extension::ExpireInGroup(name), Extension::Expire).put(&mut requests);
             }
@@ -127,7 +127,9 @@ impl Patrol {
         }
         for _ in 0..STEP_QUEUES {
             let Some((owner, done)) = &mut self.scrubbing else { break };
-            for item in sessions.queue_of(owner).map(|(_, queue)| queue.iter(*done)).into_iter().flatten() {
+            let (queue, skipped) =
+                (sessions.queue_of(owner).map(|(_, queue)| queue).unwrap_or_default(), *done);
+            for item in queue.iter(skipped) {
                 blobs.extend(item.stored.map(|stored| stored.blob));
                 (*done, bytes) = (*done + 1, bytes + item.bytes().max(PAGE_BYTES));
                 if bytes >= SCRUB_BYTES {

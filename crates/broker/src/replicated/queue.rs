@@ -108,7 +108,7 @@ impl Queue {
 
     /// Frees the memory that a queue without a connection does not need.
     pub fn shrink(&mut self) {
-        self.window.shrink_to_fit();
+        self.contents.iter_mut().for_each(|contents| contents.window.shrink_to_fit());
         self.contents.take_if(|contents| contents.len() == 0);
     }
 

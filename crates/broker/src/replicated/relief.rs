@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use consensus::{Machine, Now, Shortage};
+use consensus::{Machine, Now, Shortage, Size};
 
 use super::admission::{Backlogs, FilterSums};
 use super::backlog::Backlog;
@@ -88,11 +88,14 @@ impl Relief {
                 round.visit(sessions, out);
             } else if let Some(Findings { filters, buffers, .. }) = round.findings {
                 self.next_at = now.at + PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
-                return Some(Backlogs { filters: FilterSums::new(&filters, now.at), buffers });
+                let [delayed, all] = [sessions.delayed.add_to(Size::default()), sessions.size()]
+                    .map(|size| amount_of(size, round.need.shortage));
+                let has_delayed = delayed > all / FREED_SHARE;
+                return Some(Backlogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
             } else {
                 let total = round.sizes.total;
                 // Delayed messages, or those in flight, may be the cause instead.
-                round.need.is_shortening &= 2 * total >= size_for_all(sessions, round.need.shortage);
+                round.need.is_shortening &= 2 * total >= amount_of(sessions.size(), round.need.shortage);
                 let is_due =
                     self.last_cut.is_none_or(|(at, before)| now.at >= at + EFFECT_MS || total >= before);
                 let cuts = is_due && round.need.is_shortening && need.may_cut && round.need.may_cut;
@@ -136,7 +139,7 @@ impl Round {
             let request = owner
                 .slot()
                 .map_or(Extension::ShortenGroup(name, most), |slot| Extension::Shorten(slot, most));
-            (0..requests_for(queue, size, findings.level)).for_each(|_| request.put(out));
+            (0..requests_for(&queue, size, findings.level)).for_each(|_| request.put(out));
         }
         if is_shortened || size - qos0 <= findings.level / LARGE_SHARE {
             return;
@@ -160,11 +163,11 @@ fn size_for(backlog: &Backlog, shortage: Shortage) -> u64 {
     }
 }
 
-/// The same of everything that waits in the machine.
-fn size_for_all(sessions: &Sessions, shortage: Shortage) -> u64 {
+/// The same of the machine, or a part of it.
+fn amount_of(size: Size, shortage: Shortage) -> u64 {
     match shortage {
-        Shortage::Memory(_) => sessions.size().backlog / ITEM_BYTES,
-        Shortage::Disk(_) => sessions.size().blobs,
+        Shortage::Memory(_) => size.backlog / ITEM_BYTES,
+        Shortage::Disk(_) => size.blobs,
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, Capacity, Effect, Event, Fork, Group, Marks, NodeKey, Now, Recovery, Report, Setup, Standing,
-    codec,
+    Bytes, Capacity, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Setup,
+    Standing, codec,
 };
 
 use super::buffers::Consumers;
@@ -14,6 +14,7 @@ use super::id_filter::IdFilter;
 use super::notice::{Answer, Held, Mode, Notice, Notices};
 use super::patrol::{self, Patrol, QueueMetrics, Survey};
 use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
+use super::rezoning::Rezoning;
 use super::route_feed::{self, RouteFeed, Source};
 use super::session::Presence;
 use super::sessions::Sessions;
@@ -33,6 +34,8 @@ const LEFT_OUT_MS: u64 = 3_000;
 const LOAN_MS: u64 = 30_000;
 /// Crowded queues that are named.
 const CROWDED_MAX: usize = 10;
+/// A pass through so many sessions takes about as long as a slice.
+const SESSIONS_MANY: usize = 32_768;
 
 /// The sender of a proposal.
 pub(super) enum Tag {
@@ -42,6 +45,7 @@ pub(super) enum Tag {
     Copies { query: u64, removals: usize },
     Upkeep,
     Shorten,
+    Limits,
     Buffer { query: u64, count: u64 },
     Claim(Arc<str>),
 }
@@ -101,6 +105,9 @@ pub struct Replica {
     /// A member runs a version without the Raft log.
     has_old_member: bool,
     pub(super) shortages: Shortages,
+    pub(super) rezoning: Rezoning,
+    /// As the shards have it: see [`Notice::Unwanted`].
+    is_unwanted: bool,
     /// As the shards have it.
     ids: Option<[IdFilter; 2]>,
     /// An entry with a subscription that another node has and this one has not, and since when.
@@ -132,6 +139,8 @@ impl Replica {
             starts_until: now.at + START_MS,
             has_old_member: false,
             shortages: Shortages::default(),
+            rezoning: Rezoning::default(),
+            is_unwanted: false,
             ids: None,
             behind: None,
             left_out_since: None,
@@ -142,6 +151,7 @@ impl Replica {
             withheld: Vec::new(),
         };
         replica.tell_all(|| Notice::Mode(mode));
+        replica.tell_all(|| Notice::Unwanted(false));
         replica
     }
 
@@ -226,7 +236,7 @@ impl Replica {
                         .iter()
                         .any(|s| self.sessions().work_queues.contains_key(&s.filter))
                 };
-                probe == Probe::Session || table[slot].queue.len() > 0 || has_work()
+                probe == Probe::Session || table[slot].queue().len() > 0 || has_work()
             };
             let may_exist = self.is_incomplete(now) || table.find(&id).is_some_and(is_it);
             let answer = if may_exist { Answer::AskAgain } else { Answer::NoSession };
@@ -304,15 +314,20 @@ impl Replica {
         } else if events().any(|event| matches!(event, Event::Installed { .. })) && self.group.has_begun() {
             self.resync();
         }
+        if events().any(|event| matches!(event, Event::Installed { .. })) {
+            self.rezoning.restart();
+        }
         if now.at >= self.patrol_at {
             self.patrol(now);
         }
         self.keep_up_copies(now);
         self.relieve(now);
+        self.rezone(now);
         self.turn_group(now);
         self.tell_progress();
         self.tell_shortages(now);
         self.update_mode(now);
+        self.tell_switch_back(now);
         self.serve_consumers(now);
         self.share_ids(now);
         let (subscribed_in, source) = (self.subscribed_in(), self.source(now));
@@ -348,11 +363,19 @@ impl Replica {
 
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
-        if self.consumers.needs_turn || self.shortages.relief.is_under_way() {
+        if self.consumers.needs_turn || self.shortages.relief.is_under_way() || self.rezoning.needs_turn {
             Some(now.at)
         } else {
             self.group.wake_at(now)
         }
+    }
+
+    /// True if the next turn may take milliseconds, for which the clients of a shard should not wait.
+    pub fn is_busy(&self) -> bool {
+        let sessions = self.sessions();
+        !sessions.has_budget()
+            || self.group.is_receiving()
+            || sessions.len() + sessions.wills.count >= SESSIONS_MANY
     }
 
     /// `None` while no node asks for replicated sessions or has any.
@@ -366,7 +389,10 @@ impl Replica {
             queued,
             queued_bytes,
             survey: self.patrol.survey.clone(),
-            crowded: (sessions.crowded.len(), crowded.map(QueueMetrics::new).collect()),
+            crowded: (
+                sessions.crowded.len(),
+                crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect(),
+            ),
             has_old_rules: !sessions.has_current_rules(),
             dropped,
         };
@@ -410,6 +436,17 @@ impl Replica {
                 sessions.tell(address.shard, Notice::Backlog(address, session.backlog()));
             }
         }
+    }
+
+    /// Follows [`Replica::tell_progress`]: a shard has to know the backlogs at the end of its flush.
+    fn tell_switch_back(&mut self, now: Now) {
+        let is_unwanted =
+            self.group.is_unwanted(now) && self.mode == Mode::Ready && self.sessions().has_rules_3();
+        if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
+            self.tell_all(|| Notice::Unwanted(is_unwanted));
+        }
+        let members = self.copying.members.iter().copied().chain([self.node]);
+        self.group.machine_mut().end_flushes(members);
     }
 
     /// Members without replicated sessions take from the work queues through their shards.
@@ -473,7 +510,7 @@ impl Replica {
         let sessions = self.group.machine_mut();
         let mut all: Vec<Vec<Held>> = sessions.notices.iter().map(|_| Vec::new()).collect();
         for &(_, slot) in sessions.attached.range((self.node, 0)..=(self.node, u32::MAX)) {
-            let (session, queue) = (&sessions.table[slot], &sessions.table[slot].queue);
+            let (session, queue) = (&sessions.table[slot], sessions.table[slot].queue());
             if let Presence::Attached { address, attachment } = session.presence
                 && let Some(of_shard) = all.get_mut(usize::from(address.shard))
             {

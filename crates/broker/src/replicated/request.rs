@@ -1,9 +1,11 @@
 //! Requests of shards to the replicated sessions. They are the contents of the Raft log, so their encoding is a format on disk and on the
 //! wire: see [`consensus::codec`].
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use config::{Overflow, Zone};
 use consensus::codec::{self, Raw};
 use consensus::{Blob, NodeKey, Written};
 use mqtt::Message;
@@ -93,6 +95,62 @@ pub(crate) enum Extension<'a> {
     /// the oldest others follow down to a size. Both need rules 3.
     Shorten(u32, Amount),
     ShortenGroup(&'a str, Amount),
+    /// New limits and expiry for a session, unless it has had a connection after that of the entry `attached_in`. It needs rules 3.
+    Limit {
+        id: &'a str,
+        attached_in: u64,
+        queue: QueueRules,
+        expiry: u32,
+    },
+    /// Asks all shards of the cluster for [`Extension::Flushed`]. Neither changes the state.
+    Flush {
+        shard: u16,
+        round: u64,
+    },
+    /// One of so many shards of a node has made this request behind the entry with this index.
+    Flushed {
+        index: u64,
+        shard: u16,
+        shards: u16,
+    },
+    /// The session goes on in the memory of its node, which has the messages before the position `received`. It needs rules 3.
+    Release {
+        id: &'a str,
+        attachment: u64,
+        received: u64,
+    },
+}
+
+/// The settings of a zone for a queue. A limit of 0 is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct QueueRules {
+    pub count: u32,
+    pub bytes: u64,
+    pub refuses: bool,
+    pub qos0: u32,
+    pub keeps_qos0: bool,
+}
+
+impl QueueRules {
+    pub fn of(zone: &Zone) -> QueueRules {
+        // In a mailbox each priority has the whole limit.
+        let queues =
+            1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
+        QueueRules {
+            count: zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0),
+            bytes: zone.max_mqueue_bytes.unwrap_or(0),
+            refuses: zone.mqueue_overflow == Overflow::Refuse,
+            qos0: zone.max_mqueue_qos0_len.map_or(0, |len| u32::try_from(len).unwrap_or(u32::MAX)),
+            keeps_qos0: zone.mqueue_store_qos0,
+        }
+    }
+
+    /// Writes them into the fields that a session has for them.
+    pub fn set_in(self, rules: &mut Rules, facts: &mut Facts<'_>) {
+        (rules.queue_max, rules.keeps_qos0) = (if self.refuses { 0 } else { self.count }, self.keeps_qos0);
+        (facts.queue_bytes_max, facts.qos0_max) = (self.bytes, self.qos0);
+        facts.refuses_at = self.refuses.then_some(self.count);
+    }
 }
 
 /// The size of a backlog.

@@ -1,13 +1,16 @@
 //! One replicated session.
 
+use std::borrow::Cow;
+
 use consensus::{NodeKey, Position, codec};
 use serde::{Deserialize, Serialize};
 
 use super::item::Item;
 use super::lazy::Lazy;
 use super::notice::Backlog;
+use super::packed::SessionQueue;
 use super::queue::{Limits, Queue};
-use super::request::{Address, Facts, Rules, Subscription, Terms, Will};
+use super::request::{Address, Facts, QueueRules, Rules, Subscription, Terms, Will};
 use crate::client::NEVER;
 
 /// Milliseconds before the will and the end of a session whose node was lost, at least. The subscribers of that node need them to
@@ -34,7 +37,7 @@ pub(super) struct Session {
     pub dropped: u32,
     /// An image has it in records of its own.
     #[serde(skip)]
-    pub queue: Queue,
+    queue: SessionQueue,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -80,7 +83,7 @@ impl Session {
             will: None,
             awaiting_rel: Lazy::default(),
             dropped: 0,
-            queue: Queue::default(),
+            queue: SessionQueue::default(),
         }
     }
 
@@ -93,27 +96,47 @@ impl Session {
         matches!(self.presence, Presence::Attached { .. })
     }
 
+    /// True if it has a client, and that is neither connected nor still in the memory of a node.
+    pub fn is_absent(&self) -> bool {
+        !self.is_attached() && !self.is_prepared() && !self.is_buffer()
+    }
+
     /// True if a connection may have changed it behind this entry.
     pub fn has_been_attached_since(&self, entry: u64) -> bool {
         let has_left = matches!(self.presence, Presence::Detached { how: Parting::Disconnected, index, .. } if index > entry);
         self.is_attached() || self.attached_in > entry || has_left
     }
 
-    pub fn limits(&self) -> Limits {
-        let facts = codec::take::<Facts<'_>>(&mut &*self.facts);
-        let (in_flight, bytes, refuses_at, qos0) =
-            facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at, f.qos0_max)).unwrap_or_default();
-        Limits {
-            count: refuses_at.unwrap_or(self.rules.queue_max).into(),
-            bytes,
-            refuses: refuses_at.is_some(),
-            in_flight,
-            qos0,
+    #[inline]
+    pub fn queue(&self) -> Cow<'_, Queue> {
+        self.queue.read(|| self.limits())
+    }
+
+    #[inline]
+    pub fn queue_mut(&mut self) -> &mut Queue {
+        self.queue.open(|| limits(self.rules, &self.facts))
+    }
+
+    /// Frees the memory that the queue of a session without a connection does not need.
+    pub fn shrink_queue(&mut self) {
+        self.queue_mut().shrink();
+        if !self.is_buffer() {
+            self.queue.pack();
         }
     }
 
+    pub fn limits(&self) -> Limits {
+        limits(self.rules, &self.facts)
+    }
+
+    pub fn queue_rules(&self) -> QueueRules {
+        let Limits { count, bytes, refuses, qos0, .. } = self.limits();
+        QueueRules { count: count as u32, bytes, refuses, qos0, keeps_qos0: self.rules.keeps_qos0 }
+    }
+
     pub fn backlog(&self) -> Backlog {
-        Backlog { len: self.queue.backlog.len, end: self.queue.next }
+        let queue = self.queue();
+        Backlog { len: queue.backlog.len, end: queue.next }
     }
 
     /// Its bytes in an image, roughly and without its subscriptions and its queue.
@@ -140,7 +163,7 @@ impl Session {
     pub fn sent_qos2(&self, unix: u64) -> u64 {
         let window = self.limits().in_flight;
         let beyond = self.handed_qos2(unix).nth(window.into()).filter(|_| window > 0);
-        beyond.map_or(self.queue.handed, |item| item.position)
+        beyond.map_or(self.queue().handed, |item| item.position)
     }
 
     /// The facts of a new connection, if its window has to be wider to cover the QoS 2 messages that earlier ones may have sent.
@@ -159,9 +182,10 @@ impl Session {
 
     /// QoS 2 messages that a connection has got, without a PUBREC. An expired one may have been dropped without a slot in the window.
     fn handed_qos2(&self, unix: u64) -> impl Iterator<Item = &Item> {
-        self.queue
-            .window
-            .iter()
+        let window = if let SessionQueue::Open(queue) = &self.queue { Some(&queue.window) } else { None };
+        window
+            .into_iter()
+            .flatten()
             .filter(move |item| item.qos() == 2 && item.stored.is_some() && item.expires_at() > unix)
     }
 
@@ -194,5 +218,18 @@ impl Session {
         }
         self.subscriptions = all.into();
         old
+    }
+}
+
+fn limits(rules: Rules, mut facts: &[u8]) -> Limits {
+    let facts = codec::take::<Facts<'_>>(&mut facts);
+    let (in_flight, bytes, refuses_at, qos0) =
+        facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at, f.qos0_max)).unwrap_or_default();
+    Limits {
+        count: refuses_at.unwrap_or(rules.queue_max).into(),
+        bytes,
+        refuses: refuses_at.is_some(),
+        in_flight,
+        qos0,
     }
 }

@@ -6,21 +6,24 @@ pub(super) mod buffers;
 pub(super) mod delayed;
 mod events;
 mod groups;
+mod limits;
 mod messages;
 mod presence;
 mod queues;
+pub(super) mod release;
 #[cfg(test)]
 mod tests;
 mod versions;
 pub(super) mod wills;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
 use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
 use serde::{Deserialize, Serialize};
 
+use super::backlog::BlockPool;
 use super::filters::{Filters, Subscriber};
 use super::image::{Image, Loader, format_1};
 use super::notice::{Notice, Wanted};
@@ -33,7 +36,9 @@ use super::walk::{Owner, WorkQueues};
 use crate::Cause;
 use crate::routes::shared;
 use crate::subscription::Target;
+use messages::DueWill;
 use queues::{Fill, Loans};
+use release::Flush;
 
 /// See `versions.rs`.
 const RULES_3: u8 = 3;
@@ -115,7 +120,12 @@ pub struct Sessions {
     pub(super) notices: Vec<Vec<Notice>>,
     /// Sessions of this node's connections whose backlog has changed.
     pub(super) backlogs: BTreeSet<u32>,
+    /// Sessions that have lost their connection to this node. Its zones may have changed meanwhile.
+    pub(super) parted: Vec<u32>,
+    /// By the shard of this node that waits for it.
+    pub(super) flushes: BTreeMap<u16, Flush>,
     pub(super) loans: Loans,
+    pool: BlockPool,
     pub(super) wanted: Wanted,
     work: Work,
     /// Behind lost entries sessions may get other slots than their handles say. These are the new ones, by attachment.
@@ -129,6 +139,9 @@ pub struct Sessions {
     /// While a proposal is interrupted: its bytes that are done, and the rest of the next request.
     applied_bytes: usize,
     fan_out: Option<FanOut>,
+    due_wills: VecDeque<DueWill>,
+    /// The timers of sessions and of copies of wills that the entry has run.
+    timers_run: (usize, usize),
 }
 
 impl Sessions {
@@ -162,7 +175,10 @@ impl Sessions {
             at: Position::default(),
             notices: (0..shards).map(|_| Vec::new()).collect(),
             backlogs: BTreeSet::new(),
+            parted: Vec::new(),
+            flushes: BTreeMap::new(),
             loans: Loans::default(),
+            pool: BlockPool::default(),
             wanted: Wanted::default(),
             work: Work::default(),
             slots_after_gap: None,
@@ -171,6 +187,8 @@ impl Sessions {
             budget: u64::MAX,
             applied_bytes: 0,
             fan_out: None,
+            due_wills: VecDeque::new(),
+            timers_run: (0, 0),
         }
     }
 
@@ -257,13 +275,28 @@ impl Sessions {
 
     /// Returns false if the budget has ended first.
     fn displace_all(&mut self, node: NodeKey) -> bool {
-        while let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() {
+        while self.deliver_wills() {
+            let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
+                return true;
+            };
             self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
             if !self.has_budget() {
-                return false;
+                break;
             }
         }
-        true
+        false
+    }
+
+    /// Returns false if no timer is due, or the entry has run enough.
+    fn run_timer(&mut self) -> bool {
+        let due = self.timers.first().filter(|timer| timer.at <= self.at.time && self.timers_run.0 < DUE_MAX);
+        if let Some(&Timer { slot, .. }) = due {
+            self.timers_run.0 += 1;
+            self.expire_session(slot);
+            return true;
+        }
+        self.timers_run.1 += 1;
+        self.timers_run.1 <= DUE_MAX && self.publish_orphaned_will()
     }
 
     /// The slot of a connection's session, if it still has that.
@@ -338,7 +371,7 @@ impl Sessions {
 
     fn remove(&mut self, slot: u32) -> Session {
         self.unlist(slot);
-        self.account(&Owner::Session(slot), Fill::of(&self.table[slot].queue), Fill::default(), 0);
+        self.account(&Owner::Session(slot), Fill::of(&self.table[slot].queue()), Fill::default(), 0);
         let session = self.table.remove(slot);
         for subscription in &session.subscriptions {
             self.filters.change(Some((Subscriber::of(slot, &session), subscription)), None);
@@ -420,7 +453,11 @@ impl Machine for Sessions {
         self.at = position;
         self.delayed.lost.remove(&from);
         let mut requests = Requests::behind(proposal, self.applied_bytes);
-        while let Some(request) = requests.take() {
+        while self.deliver_wills() {
+            let Some(request) = requests.take() else {
+                self.applied_bytes = 0;
+                return true;
+            };
             if !self.request(from, seen, request, &mut requests) {
                 return false;
             }
@@ -430,8 +467,7 @@ impl Machine for Sessions {
                 return false;
             }
         }
-        self.applied_bytes = 0;
-        true
+        false
     }
 
     fn lose(&mut self, node: NodeKey, position: Position) -> bool {
@@ -452,17 +488,21 @@ impl Machine for Sessions {
         self.budget > 0
     }
 
-    fn pause(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.new_blobs)
+    fn finish(&mut self, position: Position) -> bool {
+        self.at = position;
+        while self.deliver_wills() {
+            if !self.run_timer() {
+                self.timers_run = (0, 0);
+                return true;
+            }
+            if !self.has_budget() {
+                break;
+            }
+        }
+        false
     }
 
-    fn finish(&mut self, position: Position) -> Vec<u8> {
-        self.at = position;
-        for _ in 0..DUE_MAX {
-            let Some(timer) = self.timers.first().filter(|timer| timer.at <= position.time) else { break };
-            self.expire_session(timer.slot);
-        }
-        self.publish_orphaned_wills();
+    fn take_blobs(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.new_blobs)
     }
 
@@ -480,7 +520,11 @@ impl Machine for Sessions {
         // With exact thirds, a side that forks twice would meet the other one.
         let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
         for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
-            self.table[slot].queue.next += step;
+            let session = &mut self.table[slot];
+            session.queue_mut().next += step;
+            if !session.is_attached() {
+                session.shrink_queue();
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use super::session::Session;
 use crate::shrink::remove_and_shrink;
 
 /// With its two counters a page just fits into 5 KiB, a size that the allocator has.
-const PAGE_SLOTS: usize = 31;
+const PAGE_SLOTS: usize = 30;
 const _: () = assert!(16 + size_of::<[Option<Session>; PAGE_SLOTS]>() <= 5 << 10);
 
 #[derive(Clone, Default)]

@@ -1,5 +1,6 @@
 //! A walk through all queues as they were at one moment, a few items at a time.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -38,10 +39,10 @@ impl Owner {
     }
 
     /// Its client id or key, and its queue.
-    pub fn find<'a>(&'a self, pages: &'a Pages, groups: &'a WorkQueues) -> Option<(&'a str, &'a Queue)> {
+    pub fn find<'a>(&'a self, pages: &'a Pages, groups: &'a WorkQueues) -> Option<(&'a str, Cow<'a, Queue>)> {
         match self {
-            Owner::Session(slot) => pages.get(*slot).map(|session| (&*session.id, &session.queue)),
-            Owner::Group(key) => Some((key, groups.get(key)?)),
+            Owner::Session(slot) => pages.get(*slot).map(|session| (&*session.id, session.queue())),
+            Owner::Group(key) => Some((key, Cow::Borrowed(groups.get(key)?))),
         }
     }
 }
@@ -59,7 +60,7 @@ pub(super) struct Step<'a> {
     pub session: Option<&'a Session>,
     /// No earlier step has had this owner.
     pub is_first: bool,
-    queue: &'a Queue,
+    pub queue: Cow<'a, Queue>,
     skipped: usize,
     done: &'a mut Option<usize>,
 }

@@ -136,6 +136,12 @@ impl Shard {
         self.end_client(client_id, Reason::AdministrativeAction, Cause::Kicked, now, fx)
     }
 
+    /// Ends those of these sessions that have no connection, and returns their ids.
+    pub fn end_absent(&mut self, ids: &[Arc<str>], now: Now, fx: &mut impl Effects) -> Vec<Arc<str>> {
+        let ends = |id: &&Arc<str>| self.connection(id).is_none() && self.kick(id, now, fx);
+        ids.iter().filter(ends).cloned().collect()
+    }
+
     /// Ends the clients that `matches` selects, and their sessions; connections that wait for a session are refused. `client_id`
     /// limits it to one client. Clients of zones without bans stay.
     pub fn ban(

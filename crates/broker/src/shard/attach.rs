@@ -3,10 +3,8 @@
 //! The Raft log is asked when no node has a session of the client in memory. So `handoff.rs` has ended an older connection before, if its
 //! node can be reached. If not, the Raft log fences it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use config::Overflow;
 use consensus::codec::{self, Raw};
 use mqtt::session::Inflight;
 use mqtt::{Now, Reason};
@@ -18,7 +16,9 @@ use crate::event::Profile;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::{Answer, Attached, Mode};
 use crate::replicated::outbox::{Attachment, Then, Unopened};
-use crate::replicated::request::{Address, Attach, Body, Change, Facts, Probe, Request, Rules, Terms, Will};
+use crate::replicated::request::{
+    Address, Attach, Body, Change, Facts, Probe, QueueRules, Request, Rules, Terms, Will,
+};
 use crate::routes::shared;
 use crate::subscription::Options;
 
@@ -29,13 +29,7 @@ const RETRY_MS: u64 = 1_000;
 impl Client {
     pub(super) fn terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Terms<'a> {
         let (info, zone) = (&self.info, &self.zone);
-        // In a mailbox each priority has the whole limit.
-        let queues =
-            1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
-        let queue_max =
-            zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0);
-        let refuses = zone.mqueue_overflow == Overflow::Refuse;
-        let facts = Facts {
+        let mut facts = Facts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
             clean_start: info.clean_start,
@@ -51,17 +45,14 @@ impl Client {
                 State::Attaching(attaching) if zone.mqueue_priorities.is_empty() => attaching.window,
                 _ => 0,
             },
-            queue_bytes_max: zone.max_mqueue_bytes.unwrap_or(0),
-            refuses_at: refuses.then_some(queue_max),
-            qos0_max: zone.max_mqueue_qos0_len.map_or(0, |len| u32::try_from(len).unwrap_or(u32::MAX)),
+            queue_bytes_max: 0,
+            refuses_at: None,
+            qos0_max: 0,
         };
+        let mut rules =
+            Rules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
+        QueueRules::of(zone).set_in(&mut rules, &mut facts);
         codec::put(buffer, &facts);
-        let rules = Rules {
-            expiry: self.expiry,
-            queue_max: if refuses { 0 } else { queue_max },
-            keeps_qos0: zone.mqueue_store_qos0,
-            upgrades_qos: zone.upgrade_qos,
-        };
         Terms { id: &self.id, rules, facts: Raw(buffer) }
     }
 }
@@ -241,6 +232,7 @@ impl Shard {
             backlog,
             is_member: false,
             has_qos0: false,
+            switch: None,
         };
         self.outbox.set_attachment(slot, Some(attachment));
         if late_until > 0

@@ -255,7 +255,7 @@ impl Shard {
         let Some(client) = self.clients.get_mut(target.session()) else { return false };
         if client.is_replicated && granted(options.qos, first.qos, &client.zone) > 0 {
             // It comes through the Raft log.
-            return true;
+            return !self.outbox.holds_live_copies();
         }
         let is_plain = (first.qos == QoS::AtMostOnce || options.qos == 0)
             && options.identifier == 0

@@ -137,6 +137,9 @@ impl Shard {
         options.qos = granted(options.qos, message.qos, &client.zone);
         if options.qos > 0 && client.is_replicated {
             // It comes through the Raft log.
+            if self.outbox.holds_live_copies() {
+                self.hold_live_copy(slot, options, message, cache);
+            }
             return;
         }
         self.stats.messages_delivered += 1;

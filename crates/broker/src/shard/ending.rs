@@ -121,6 +121,7 @@ impl Shard {
         self.stats.client_disconnected += 1;
         forget_unlogged(&mut self.clients[slot], &self.outbox.waits);
         self.remove_will_copy(slot);
+        self.follow_zone_expiry(slot, now, fx);
         let client = &mut self.clients[slot];
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.info.disconnected_at = fx.epoch().0;

@@ -33,6 +33,8 @@ impl Shard {
             Some(
                 Pending::Decline { .. }
                 | Pending::Adopt { .. }
+                | Pending::LiveCopies
+                | Pending::Release(_)
                 | Pending::Subscribe { .. }
                 | Pending::Settle { .. }
                 | Pending::SettleStored { .. },

@@ -46,6 +46,9 @@ impl Shard {
         attachment.is_member |= next.item.group != 0;
         let (bytes, unread) =
             (self.clients[slot].mailbox.bytes(), attachment.feed.as_ref().map(|feed| feed.unread.len()));
+        if attachment.switch.is_some() && self.skips_logged(slot, &next.item) {
+            return;
+        }
         let is_behind = bytes > MAILBOX_BYTES
             || unread > Some(UNREAD_FEW)
             || (bytes > 0 && fx.pressure() > Pressure::None);

@@ -369,7 +369,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.refuses_delayed(Some(slot), message.qos) {
+        if self.refuses_delayed(Some(slot), message) {
             self.dropped(Some(slot), message, DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }

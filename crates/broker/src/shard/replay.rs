@@ -6,6 +6,7 @@ use super::deliver::granted;
 use crate::effects::Effects;
 use crate::linked;
 use crate::mailbox::{QueuedMessage, Replay};
+use crate::replicated::outbox::Attachment;
 use crate::retained::Search;
 use crate::subscription::Options;
 
@@ -50,7 +51,8 @@ impl Shard {
     /// Moves the next retained messages of a new subscription into the mailbox. Returns false if there are no more, or if the
     /// search has to go on in the next turn, so that other clients are served too.
     pub(super) fn fetch_replay(&mut self, slot: u32, fx: &mut impl Effects) -> bool {
-        if self.searching.contains(&slot) || self.outbox.attachment(slot).is_some_and(|a| a.awaits_retained) {
+        let waits = |own: &mut Attachment| own.awaits_retained || own.switch.is_some();
+        if self.searching.contains(&slot) || self.outbox.attachment(slot).is_some_and(waits) {
             return false;
         }
         let client = &mut self.clients[slot];

@@ -20,7 +20,7 @@ use crate::pending::Pending;
 use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::packet_id;
-use crate::replicated::request::{self, Address, Change, Publisher};
+use crate::replicated::request::{self, Address, Change, Extension, Publisher};
 use crate::replicated::{Batch, Notices};
 use crate::routes::Destination;
 use crate::subscription::Subscription;
@@ -102,6 +102,12 @@ impl Shard {
                         self.end_orphaned_work(&key, fx);
                     }
                 }
+                Notice::Unwanted(is_unwanted) => self.outbox.switch_back.is_wanted = is_unwanted,
+                Notice::Flush { index, shards } => {
+                    let shard = self.subscriptions.destination.number();
+                    self.outbox.extension(&Extension::Flushed { index, shard, shards });
+                }
+                Notice::Flushed(round) => self.flushed(round, now, fx),
                 Notice::Ids(ids) => self.outbox.ids = ids,
             }
         }
@@ -157,7 +163,7 @@ impl Shard {
     /// True if the replicated sessions have to keep a message, but a disk, a memory or a queue is full.
     pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
         if self.is_delayed(message.view().topic) {
-            return self.refuses_delayed(None, message.view().qos);
+            return self.refuses_delayed(None, &message.view());
         }
         self.outbox.refusal(message.view().topic).is_some() && self.is_for_log(message, fx)
     }

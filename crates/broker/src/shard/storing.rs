@@ -68,6 +68,7 @@ impl Shard {
             kept.ends_at = (client.expiry != NEVER).then(|| after(client.expiry));
             kept.will_at = client.will.as_ref().map(|will| after(will.delay.min(client.expiry)));
         }
+        self.follow_zone_expiry(slot, now, fx);
         self.limit_if_superseded(slot, now);
         self.clients.arm(slot);
     }

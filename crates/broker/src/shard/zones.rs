@@ -4,10 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use config::Zone;
+use mqtt::Now;
 
 use super::Shard;
-use crate::client::{ConnId, State};
+use crate::client::{ConnId, NEVER, State};
 use crate::effects::Effects;
+use crate::pending_conn::zone_expiry_secs;
 
 impl Shard {
     /// The zone of a connected client.
@@ -42,7 +44,7 @@ impl Shard {
 
     /// Gives the absent sessions in some slots the zones of their names. A session whose zone is gone keeps it. Returns true if there
     /// are higher slots.
-    pub fn set_zones_of_absent(&mut self, slots: Range<u32>) -> bool {
+    pub fn set_zones_of_absent(&mut self, slots: Range<u32>, now: Now, fx: &mut impl Effects) -> bool {
         for slot in slots.clone() {
             if let Some(client) = self.clients.get(slot)
                 && !matches!(client.state, State::Connected { .. } | State::Attaching(_))
@@ -51,9 +53,28 @@ impl Shard {
                 && zone.session_durability == client.zone.session_durability
             {
                 self.change_zone(slot, zone.clone());
+                self.follow_zone_expiry(slot, now, fx);
             }
         }
         slots.end < self.clients.slot_end()
+    }
+
+    /// Gives a persistent session the expiry of its zone, unless its client has set one. It counts from the end of the connection.
+    pub(super) fn follow_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let is_from_client = client.info.version.is_v5() && client.info.listener.gateway.is_none();
+        if is_from_client || client.expiry == 0 || client.expiry == zone_expiry_secs(&client.zone) {
+            return;
+        }
+        let secs = zone_expiry_secs(&client.zone);
+        if let State::Disconnected(kept) = &mut client.state {
+            let ended = Some(client.info.disconnected_at).filter(|at| *at > 0).unwrap_or(fx.epoch().0);
+            let left = (ended + u64::from(secs) * 1_000).saturating_sub(fx.epoch().0);
+            kept.ends_at = (secs != NEVER).then(|| now.plus(left));
+            kept.will_at = kept.will_at.map(|at| at.min(kept.ends_at.unwrap_or(at)));
+        }
+        self.set_expiry(slot, secs, fx);
+        self.clients.arm(slot);
     }
 
     fn change_zone(&mut self, slot: u32, zone: Arc<Zone>) {

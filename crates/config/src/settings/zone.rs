@@ -52,8 +52,9 @@ settings! {
         await_rel_timeout: Option<Duration> = nonzero(seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
         /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect.
         retry_interval: Duration = seconds, ["zone.$name.retry_interval": Seconds = "30s"];
-        /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection.
-        session_expiry_interval: Duration = seconds, ["zone.$name.session_expiry_interval": Seconds = "2h" @ NewConnections];
+        /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also
+        /// holds for absent clients.
+        session_expiry_interval: Duration = seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
         max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000" @ UnlessReplicated];
         /// Maximum size of the messages in that queue; 0 is no limit.

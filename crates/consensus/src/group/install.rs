@@ -77,16 +77,18 @@ impl<M: Machine, T> Group<M, T> {
         total: Option<u64>,
         now: Now,
     ) -> Option<Incoming<M::Loader>> {
-        if Some(head.group) < self.id() || self.checkpoints.is_required() {
+        if Some(head.group) < self.id() || self.checkpoints.is_required() || self.capacity.holds_old_state {
             return None;
         }
         if self.engine.is_none() && self.journal.is_used {
             // It has the rest of an earlier attempt.
             self.clear_journal();
         }
+        let is_other = self.id().is_some_and(|own| own != head.group);
+        let fork = self.fork(&head, &ancestors).filter(|_| is_other);
         let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
             true => head.index > own.applied && !self.is_contradicted_by(&head),
-            false => self.fork(&head, &ancestors).is_none(),
+            false => fork.is_none(),
         });
         if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
             if is_obsolete && self.snapshot_fits(bytes, self.capacity.journal_bytes) {
@@ -97,10 +99,14 @@ impl<M: Machine, T> Group<M, T> {
         }
         self.unfit_snapshot = None;
         // The new state is probably as large as the old one. A small one is not worth a vote.
-        if is_obsolete
+        if (is_obsolete || fork.is_some())
             && self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
             && self.may_give_up_vote(&head, now)
         {
+            if let Some(fork) = fork {
+                self.set_aside(fork);
+                self.out.push(Effect::Event(Event::Merged));
+            }
             self.discard(Event::Discarded);
             return None;
         }

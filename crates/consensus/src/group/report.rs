@@ -94,6 +94,17 @@ impl<M: Machine, T> Group<M, T> {
         self.peers.statuses(now.at).any(|status| status.is_wanted)
     }
 
+    /// True if all members are heard, and none asks for a group.
+    pub fn is_unwanted(&self, now: Now) -> bool {
+        let declines = |node| self.peers.status(node, now.at).is_some_and(|status| !status.is_wanted);
+        !self.setup.is_wanted && self.peers.members().all(declines)
+    }
+
+    /// True while a snapshot comes.
+    pub fn is_receiving(&self) -> bool {
+        self.incoming.is_some()
+    }
+
     /// True while a snapshot comes, or committed entries wait to be applied.
     pub fn is_applying(&self) -> bool {
         self.incoming.is_some() || self.engine.as_ref().is_some_and(|engine| engine.has_work())

@@ -2,11 +2,11 @@
 
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
-import { duration, number } from "../format.js";
+import { bytes, duration, number } from "../format.js";
 import { html } from "../html.js";
 import { banTerms, sendBan } from "../parts/ban.js";
 import { numberColumn, timeColumn } from "../parts/columns.js";
-import { ask } from "../parts/dialog.js";
+import { ask, note } from "../parts/dialog.js";
 import { anyOf, Filters } from "../parts/filters.js";
 import { Rows, useList } from "../parts/list.js";
 import { nodeLink } from "../parts/names.js";
@@ -21,7 +21,7 @@ import { ClientPage, given, kick, kickWord } from "./client.js";
  * @typedef {{ node: string, clientid: string, username: string, proto_name: string, proto_ver: number | string, ip_address: string,
  *   port: number, connected: boolean, created_at_ms: number, connected_at_ms: number, disconnected_at_ms?: number, clean_start: boolean,
  *   keepalive: number, expiry_interval: number, zone: string, mountpoint: string, subscriptions_cnt: number, max_subscriptions: number,
- *   inflight: number, max_inflight: number, mqueue_len: number, max_mqueue: number, mqueue_dropped: number, awaiting_rel: number,
+ *   inflight: number, max_inflight: number, mqueue_len: number, mqueue_bytes: number, max_mqueue: number, mqueue_dropped: number, awaiting_rel: number,
  *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials }} Client
  * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_qos: number,
  *   last_retain: boolean, last_at: number }} Denials
@@ -52,7 +52,9 @@ function List() {
   const about = { n: number(total) };
   const counted = found.meta?.silent?.length ? t("{n} found on the nodes that have answered", about) : t("{n} found", about);
   const count = total >= 0 ? counted : "";
-  const actions = html`<span class="note">${count}</span><button onClick=${why}>${t("Check access")}</button>`;
+  const actions = html`<span class="note">${count}</span>
+    ${may("operator") && html`<button onClick=${() => endAbsent(found)}>${t("End absent sessions")}</button>`}
+    <button onClick=${why}>${t("Check access")}</button>`;
   return html`
     <${Page} title=${t("Clients")} actions=${actions}>
       <${ClientFilters} />
@@ -69,13 +71,14 @@ function List() {
  * Looks for one text in client ids, user names and addresses. Without a choice the first search that finds something is shown.
  * @param {Record<string, string>} query
  */
-function useSearch({ text: typed = "", by, page = "1", node, since, ...filters }) {
+function useSearch({ text: typed = "", by, page = "1", node, since, absent, ...filters }) {
   const text = typed.trim();
   const path = node ? `nodes/${node}/clients` : "clients";
   const span = Number(since);
   const minute = Math.floor(Date.now() / 60_000) * 60;
   if (span > 0) filters._gte_connected_at = String(minute - span);
   if (span < 0) filters._lte_connected_at = String(minute + span);
+  if (Number(absent) > 0) filters._lte_disconnected_at = String(minute - Number(absent));
   const isAddress = /^\d+\.\d+\.\d+\.\d+$|:.*:/.test(text);
   const search = (/** @type {string} */ name, /** @type {string} */ title, /** @type {string} */ filter, isUseful = true) => {
     const asked = { ...filters, [filter]: text, page: by === name ? page : "1" };
@@ -97,6 +100,37 @@ function useSearch({ text: typed = "", by, page = "1", node, since, ...filters }
   return { searches, shown: searches.find((one) => one.name === wanted) ?? searches[0] };
 }
 
+/**
+ * Counts the sessions of the whole list that have no connection, and ends them after a confirmation.
+ * @param {Answer} found
+ */
+async function endAbsent({ source, reload }) {
+  const path = source.path.replace(/clients$/, "sessions/end");
+  const end = async (/** @type {boolean} */ isDryRun) => {
+    /** @type {{ data: { sessions: number, messages: number, bytes: number, examples: string[], unfinished: string[] } }} */
+    const { data } = await request("POST", path, { query: source.query, body: { dry_run: isDryRun } });
+    const left = t("Sessions may be left: {nodes} did not answer or had no quorum.", { nodes: data.unfinished.join(", ") });
+    const about = { n: number(data.sessions), messages: number(data.messages), size: bytes(data.bytes) };
+    return { ...data, about, warning: data.unfinished.length > 0 ? left : "" };
+  };
+  const plan = await end(true).catch((/** @type {Error} */ error) => note(error.message, { isError: true }));
+  if (!plan) return;
+  if (plan.sessions === 0) return note(plan.warning || t("No absent session matches the filters."));
+  ask({
+    title: t("End absent sessions"),
+    text: html`<p>${t("{n} sessions match the filters. They are lost, with their subscriptions and {messages} waiting messages ({size}). For example:", plan.about)}</p>
+      <ul class="names code" tabindex="0">${plan.examples.map((id) => html`<li>${id}</li>`)}</ul>
+      ${plan.warning && html`<p class="message warn">${plan.warning}</p>`}`,
+    yes: t("End {n} sessions", plan.about),
+    isDanger: true,
+    action: async () => {
+      const { about, warning } = await end(false);
+      note(`${t("{n} sessions have ended.", about)} ${warning}`, { isError: warning !== "" });
+      reload();
+    },
+  });
+}
+
 /** The name of a search, with the number of clients that it found. @param {{ title: string, found: Answer }} search */
 function titleOf({ title, found: { data, meta } }) {
   const isLong = meta && (meta.hasnext || meta.page > 1);
@@ -116,12 +150,14 @@ function ClientFilters() {
     "-3600": t("over an hour ago"),
     "-86400": t("over a day ago"),
   };
+  const absences = { 600: t("10 minutes"), 3600: t("1 hour"), 86400: t("1 day"), 604800: t("1 week") };
   const states = { connected: t("connected"), disconnected: t("disconnected") };
   /** @type {import("../parts/dialog.js").Field[]} */
   const more = [
     { name: "node", label: t("Node"), type: "select", choices: anyOf(Object.fromEntries(names)) },
     { name: "conn_state", label: t("State"), type: "select", choices: anyOf(states) },
     { name: "since", label: t("Connected since"), type: "select", choices: anyOf(spans) },
+    { name: "absent", label: t("Absent for at least"), type: "select", choices: anyOf(absences) },
     { name: "_gte_mqueue_len", label: t("Messages waiting, at least"), type: "number" },
     { name: "_gte_mqueue_dropped", label: t("Messages dropped, at least"), type: "number" },
     { name: "proto_ver", label: t("Protocol"), type: "select", choices: anyOf(VERSIONS) },
@@ -181,7 +217,7 @@ const clientColumns = () => [
       html`<${Badge} kind=${one.connected ? "good" : "warn"}>${one.connected ? t("connected") : t("disconnected")}<//>`,
   },
   { ...timeColumn(t("Connected at"), (one) => one.connected_at_ms), field: "connected_at" },
-  { ...timeColumn(t("Disconnected at"), (one) => one.disconnected_at_ms ?? 0), isOptional: true },
+  { ...timeColumn(t("Disconnected at"), (one) => one.disconnected_at_ms ?? 0), field: "disconnected_at", isOptional: true },
   { ...timeColumn(t("Session since"), (one) => one.created_at_ms), field: "created_at", isOptional: true },
   {
     title: t("Protocol"),
@@ -196,6 +232,7 @@ const clientColumns = () => [
   { ...numberColumn(t("To the client"), (one) => one.send_msg), isOptional: true },
   { ...numberColumn(t("In flight"), (one) => one.inflight), isOptional: true },
   { ...numberColumn(t("Waiting"), (one) => one.mqueue_len), field: "mqueue_len" },
+  { ...numberColumn(t("Size of the queue"), (one) => one.mqueue_bytes, bytes), field: "mqueue_bytes", isOptional: true },
   { ...numberColumn(t("Dropped"), (one) => one.mqueue_dropped), field: "mqueue_dropped" },
   {
     ...numberColumn(t("Denied"), denials),

@@ -85,7 +85,7 @@ export const changes = {
   Review: "检查并预览",
   "Line {n} does not have the form name = value.": "第 {n} 行不是“名称 = 值”的格式。",
   "at once; MQTT 5 clients when they reconnect": "立即；MQTT 5 客户端在重连后",
-  "at once; replicated sessions when they reconnect": "立即；复制会话在重连后",
+  "at once; replicated sessions when their connection ends": "立即；复制会话在其连接结束后",
   "needs a restart": "需要重启",
   "overridden by {source}": "被 {source} 覆盖",
   "No answer from {nodes}. A node gets the values of the cluster when it returns.":

@@ -8,7 +8,9 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use std::{io, thread};
 
+use broker::replicated::Remainder;
 use consensus::{Blob, Bytes, Effect, Fork};
+use store::segments::Segments;
 use tokio::sync::oneshot;
 
 use super::journal::{new_backup, recover};
@@ -62,16 +64,11 @@ pub(super) fn waiting(data_dir: &Path) -> BTreeMap<PathBuf, Fork> {
 fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()> {
     tell(ReplicaMessage::ImportProgress(Some(Progress { done: 0, total: 0 })));
     let keep = || store::segments::link(dir, &new_backup(data_dir)?.join("replica"));
-    let (mut segments, mut recovery) = recover(dir, 1, || Ok(()))?;
-    let mut import = recovery.final_state().import(fork, ask(tell, ReplicaMessage::BeginImport)?);
-    for effect in recovery.take_effects() {
-        if let Effect::Append(address, record) = effect {
-            segments.append(address, &record);
-        }
-    }
-    segments.sync()?;
-    let has_gaps = recovery.is_damaged();
-    drop(recovery);
+    let read = read(dir, fork);
+    platform::allocator::release_free_memory();
+    tell(ReplicaMessage::ImportRead);
+    let (mut segments, remainder, has_gaps) = read?;
+    let mut import = remainder.import(ask(tell, ReplicaMessage::BeginImport)?);
     let (mut messages, mut damaged) = (0, 0);
     while let Some(draft) = import.next() {
         let read = segments.catalog.read(&draft.blobs.iter().map(Blob::range).collect::<Vec<_>>())?;
@@ -97,6 +94,19 @@ fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()
     tracing::info!(messages = messages - damaged, "the earlier sessions of this node are imported");
     segments.clear()?;
     fs::remove_dir_all(dir)
+}
+
+/// Reads a journal that was set aside. The last result is true if it lacks records.
+fn read(dir: &Path, fork: Fork) -> io::Result<(Segments, Remainder, bool)> {
+    let (mut segments, mut recovery) = recover(dir, 1, || Ok(()))?;
+    let remainder = recovery.final_state().since(fork);
+    for effect in recovery.take_effects() {
+        if let Effect::Append(address, record) = effect {
+            segments.append(address, &record);
+        }
+    }
+    segments.sync()?;
+    Ok((segments, remainder, recovery.is_damaged()))
 }
 
 /// Asks until the Raft log is ready for it.

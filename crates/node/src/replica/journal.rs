@@ -148,7 +148,7 @@ pub(super) fn new_backup(data_dir: &Path) -> io::Result<PathBuf> {
 }
 
 /// Starts a thread that ends with its sender.
-fn spawn<T: Send + 'static>(
+pub(super) fn spawn<T: Send + 'static>(
     name: &str,
     run: impl FnOnce(Receiver<T>) + Send + 'static,
 ) -> io::Result<Sender<T>> {

@@ -44,6 +44,8 @@ pub enum ReplicaMessage {
     Import(Vec<u8>, Reply<Option<()>>),
     ImportProgress(Option<Progress>),
     ImportDamaged(usize),
+    /// The state that was set aside has left the memory.
+    ImportRead,
     /// True if no import is left.
     HasImported(Reply<bool>),
     /// The node changes its cluster, and takes this part of its sessions along. Answers when the journal is empty.

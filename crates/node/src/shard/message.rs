@@ -112,6 +112,8 @@ pub enum ShardMessage {
     ChangesStored(u64),
     /// For the replica of the sessions, which shard 0 drives.
     Replica(ReplicaMessage),
+    /// That replica has taken a turn on its own thread.
+    ReplicaBack(Box<(Box<crate::replica::Host>, broker::replicated::Output)>),
     /// From that replica.
     Notices(broker::replicated::Notices),
     /// The answer of a login check that took time.
@@ -191,6 +193,8 @@ pub enum ClientCommand {
     History { client: String, reply: Reply<Vec<PastEvent>> },
     /// Ends a connection and its session; `false` if there is none.
     Kick { client: String, reply: Reply<bool> },
+    /// Ends those of these sessions that are here and have no connection. The answer has their ids.
+    EndAbsent { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Subscribes on behalf of a client; `false` if it is not here.
     Subscribe { client: String, filter: String, qos: QoS, reply: Reply<bool> },
     /// Removes a subscription of a client; `false` if there is none.

@@ -79,7 +79,7 @@ use crate::listener::Listener;
 use crate::replica::Host;
 use acl::AskedClient;
 use pending_conns::PendingConns;
-use replicating::REPLICA_ROUTES;
+use replicating::{Lending, REPLICA_ROUTES, needs_replica};
 use storing::Storing;
 
 pub(super) const WAKE: Token = Token(usize::MAX);
@@ -143,8 +143,9 @@ pub struct Worker {
     blocked: std::collections::BTreeMap<u32, recording::Blocked>,
     storing: Storing,
     renewal: Renewal,
-    /// On shard 0: the replica of the sessions.
+    /// On shard 0: the replica of the sessions, unless it is lent to its thread.
     host: Option<Box<Host>>,
+    lending: Lending,
     receipts: Vec<receipts::OpenReceipt>,
     stopping: bool,
 }
@@ -208,6 +209,7 @@ impl Worker {
             storing,
             renewal: Default::default(),
             host,
+            lending: Lending::default(),
             receipts: Vec::new(),
             stopping: false,
         }
@@ -339,6 +341,9 @@ impl Worker {
     }
 
     fn receive(&mut self, message: ShardMessage, now: Now) {
+        if let Some(waiting) = self.lending.waiting.as_mut().filter(|_| needs_replica(&message)) {
+            return waiting.push(message);
+        }
         match message {
             ShardMessage::Adopt(adopted) => self.adopt(*adopted, now),
             ShardMessage::Move(conn, login) => {
@@ -372,6 +377,7 @@ impl Worker {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
             }
             ShardMessage::Replica(message) => self.tell_replica(message, now),
+            ShardMessage::ReplicaBack(back) => self.take_replica_back(back.0, back.1, now),
             ShardMessage::Notices(notices) => self.receive_notices(notices, now),
             ShardMessage::RoutesIn(REPLICA_ROUTES) => {
                 self.replica_mut().map_or((), |replica| replica.routes_in())

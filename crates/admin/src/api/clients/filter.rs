@@ -28,12 +28,17 @@ pub struct ClientFilter {
     /// Milliseconds since 1970.
     created_at: Range,
     connected_at: Range,
+    /// No connected client is in a range.
+    #[serde(skip_serializing_if = "is_unlimited")]
+    disconnected_at: Range,
     mqueue_len: Range,
+    #[serde(skip_serializing_if = "is_unlimited")]
+    mqueue_bytes: Range,
     mqueue_dropped: Range,
 }
 
 /// The fields of the query that are conditions, and those of the order.
-pub(super) const FILTERS: [&str; 20] = [
+pub(in crate::api) const FILTERS: [&str; 24] = [
     "clientid",
     "username",
     "conn_state",
@@ -48,6 +53,10 @@ pub(super) const FILTERS: [&str; 20] = [
     "_lte_created_at",
     "_gte_connected_at",
     "_lte_connected_at",
+    "_gte_disconnected_at",
+    "_lte_disconnected_at",
+    "_gte_mqueue_bytes",
+    "_lte_mqueue_bytes",
     "_gte_mqueue_len",
     "_lte_mqueue_len",
     "_gte_mqueue_dropped",
@@ -59,9 +68,13 @@ pub(super) const FILTERS: [&str; 20] = [
 /// The smallest and the largest value.
 type Range = (Option<u64>, Option<u64>);
 
+fn is_unlimited(range: &Range) -> bool {
+    *range == (None, None)
+}
+
 impl ClientFilter {
     /// Reads the filters of a request; `None` if it has none.
-    pub(super) fn of(request: &Request) -> Result<Option<ClientFilter>> {
+    pub(in crate::api) fn of(request: &Request) -> Result<Option<ClientFilter>> {
         let text = |name: &str| request.query(name).map(str::to_owned);
         let number = |name: &str| {
             let parse = |text: &str| text.parse::<u64>().map_err(|_| unconvertible(text, "integer"));
@@ -96,7 +109,9 @@ impl ClientFilter {
             like_username: text("_like_username"),
             created_at: range("created_at", 1_000)?,
             connected_at: range("connected_at", 1_000)?,
+            disconnected_at: range("disconnected_at", 1_000)?,
             mqueue_len: range("mqueue_len", 1)?,
+            mqueue_bytes: range("mqueue_bytes", 1)?,
             mqueue_dropped: range("mqueue_dropped", 1)?,
         };
         Ok(Some(query).filter(|query| *query != ClientFilter::default()))
@@ -125,6 +140,10 @@ impl ClientFilter {
             && self.proto_ver.is_none_or(|wanted| self.is_version(wanted, client.protocol.version))
             && within(self.created_at, client.created_at)
             && within(self.connected_at, client.connected_at)
+            && client
+                .disconnected_at
+                .map_or(is_unlimited(&self.disconnected_at), |at| within(self.disconnected_at, at))
+            && within(self.mqueue_bytes, client.mqueue_bytes)
             && within(self.mqueue_len, client.mqueue_len as u64)
             && within(self.mqueue_dropped, client.mqueue_dropped)
     }

@@ -29,8 +29,10 @@ enum Field {
     Connected,
     CreatedAt,
     ConnectedAt,
+    DisconnectedAt,
     SubscriptionsCnt,
     MqueueLen,
+    MqueueBytes,
     MqueueDropped,
 }
 
@@ -90,6 +92,8 @@ impl Order {
             Field::Connected => (client.connected.into(), ""),
             Field::CreatedAt => (client.created_at.into(), ""),
             Field::ConnectedAt => (client.connected_at.into(), ""),
+            Field::DisconnectedAt => (client.disconnected_at.unwrap_or(u64::MAX).into(), ""),
+            Field::MqueueBytes => (client.mqueue_bytes.into(), ""),
             Field::SubscriptionsCnt => (client.subscriptions as u128, ""),
             Field::MqueueLen => (client.mqueue_len as u128, ""),
             Field::MqueueDropped => (client.mqueue_dropped.into(), ""),

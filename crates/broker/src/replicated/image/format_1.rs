@@ -76,7 +76,7 @@ impl Iterator for Drafts {
             if step.is_first {
                 codec::put(
                     &mut records,
-                    &Record::Session(SessionRecord::new(step.owner.slot()?, step.session?)),
+                    &Record::Session(SessionRecord::new(step.owner.slot()?, step.session?, &step.queue)),
                 );
             }
             let mut runs = Vec::<Run>::new();

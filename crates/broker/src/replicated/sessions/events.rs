@@ -60,9 +60,10 @@ impl Sessions {
     /// Reports the messages of a backlog that are about to be removed, as they have expired.
     pub(super) fn report_expired(&mut self, slot: u32) {
         if self.reports_drops() {
-            let expired =
-                self.table[slot].queue.backlog.iter(0).filter(|item| item.expires_at() <= self.at.unix);
-            self.report_drops(slot, expired.take(UNREAD_DROPS_MAX).collect(), DropReason::Expired);
+            let queue = self.table[slot].queue();
+            let expired = queue.backlog.iter(0).filter(|item| item.expires_at() <= self.at.unix);
+            let expired = expired.take(UNREAD_DROPS_MAX).collect();
+            self.report_drops(slot, expired, DropReason::Expired);
         }
     }
 

@@ -79,16 +79,14 @@ impl Sessions {
     }
 
     fn is_full(&self, member: Target) -> bool {
-        Fill::of(&self.table[member.session()].queue).is_full
+        Fill::of(&self.table[member.session()].queue()).is_full
     }
 
     /// A member gets no more than its own limits allow.
     fn has_capacity(&self, member: Target) -> bool {
         let session = &self.table[member.session()];
-        let (queue, limits) = (
-            &session.queue,
-            if session.queue.has_limits() { session.queue.limits } else { session.limits() },
-        );
+        let queue = session.queue();
+        let limits = if queue.has_limits() { queue.limits } else { session.limits() };
         let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
         let ahead = in_flight.max(queue.pace.recent(self.at.time).min(AHEAD) as u64);
         queue.grouped() < in_flight + ahead.min(limits.count.wrapping_sub(1))
@@ -170,11 +168,11 @@ impl Sessions {
     /// has members. `with_members`: the key of a group in which a shard has found members without replicated sessions.
     pub(super) fn return_to_groups(&mut self, slot: u32, with_members: Option<&str>) {
         let session = &self.table[slot];
-        if session.is_attached() || !self.has_current_rules() || session.queue.grouped() == 0 {
+        if session.is_attached() || !self.has_current_rules() || session.queue().grouped() == 0 {
             return;
         }
         let (sent, mut groups) = (session.sent_qos2(self.at.unix), BTreeMap::new());
-        for item in session.queue.iter(0).filter(|item| is_owed(item, sent)) {
+        for item in session.queue().iter(0).filter(|item| is_owed(item, sent)) {
             let key = || {
                 let own = session.subscriptions.iter().map(|s| &*s.filter).chain(with_members);
                 own.chain(self.filters.groups.keys().map(|key| &**key)).find(|key| tag_of(key) == item.group)
@@ -209,9 +207,9 @@ impl Sessions {
 
     /// Passes on the messages that a session has kept until its end.
     pub(super) fn give_back(&mut self, session: &Session) {
-        let sent =
-            if self.has_current_rules() { session.sent_qos2(self.at.unix) } else { session.queue.handed };
-        let items = (session.queue.grouped() > 0).then(|| session.queue.iter(0)).into_iter().flatten();
+        let queue = session.queue();
+        let sent = if self.has_current_rules() { session.sent_qos2(self.at.unix) } else { queue.handed };
+        let items = (queue.grouped() > 0).then(|| queue.iter(0)).into_iter().flatten();
         for item in items.filter(|item| item.group != 0 && item.qos() > 0 && item.stored.is_some()) {
             match session.subscriptions.iter().find(|s| tag_of(&s.filter) == item.group) {
                 _ if !is_owed(&item, sent) => {

@@ -23,6 +23,18 @@ use crate::{Options, OwnedProfile, linked};
 
 /// Messages of a run that are queued together, at most.
 const RUN_MAX: usize = 64;
+/// The queues of a fan-out share their blocks from this number on.
+const SHARING_TARGETS_MIN: usize = 64;
+/// With rules 3, a will for more subscriptions is published behind its request, in slices.
+const WILL_TARGETS_MAX: usize = 1_024;
+
+/// A will on its way into the queues.
+pub(super) struct DueWill {
+    message: Message,
+    address: u64,
+    owner: Option<OwnedProfile>,
+    fan_out: Option<FanOut>,
+}
 
 /// Messages that differ only in their payloads, with the parts of one.
 #[derive(Clone, Copy)]
@@ -107,7 +119,7 @@ impl Sessions {
         if let Some(session) = slot.map(|slot| &self.table[slot])
             && let Some(address) = session.address_at(self.at.own)
         {
-            self.tell(address.shard, Notice::Moved(address, session.queue.handed));
+            self.tell(address.shard, Notice::Moved(address, session.queue().handed));
         }
     }
 
@@ -122,17 +134,38 @@ impl Sessions {
         self.refill(slot);
     }
 
-    /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
-    pub(super) fn publish_will(&mut self, will: &Message, mut owner: Option<OwnedProfile>) {
+    pub(super) fn publish_will(&mut self, will: &Message, owner: Option<OwnedProfile>) {
         let message = MessageRef { created: Epoch(self.at.unix), ..will.view() }.to_message();
-        let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
-        let arrival =
-            [Arrival::new(self.at.new_blobs + self.new_blobs.len() as u64, message.as_bytes(), &encoded)];
+        let address = self.at.new_blobs + self.new_blobs.len() as u64;
         self.new_blobs.extend_from_slice(message.as_bytes());
+        let is_deferred = !self.due_wills.is_empty()
+            || (self.has_rules_3() && self.filters.count(message.view().topic) > WILL_TARGETS_MAX);
+        self.due_wills.push_back(DueWill { message, address, owner, fan_out: None });
+        self.work.has_new_rules |= is_deferred;
+        while !is_deferred && !self.deliver_wills() {}
+    }
+
+    /// Precedes each request and timer, so that the slices do not change the result. Returns false if the budget has ended first.
+    #[inline]
+    pub(super) fn deliver_wills(&mut self) -> bool {
+        while let Some(mut will) = self.due_wills.pop_front() {
+            self.deliver_will(&mut will);
+            if will.fan_out.is_some() {
+                self.due_wills.push_front(will);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
+    fn deliver_will(&mut self, DueWill { message, address, owner, fan_out }: &mut DueWill) {
+        let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
+        let arrival = [Arrival::new(*address, message.as_bytes(), &encoded)];
         let publication = Publication { messages: &arrival, view: encoded.message(), seen: u64::MAX };
-        let mut rest = self.queue_plain(publication, None);
-        while rest.is_some() {
-            rest = self.queue_plain(publication, rest);
+        *fan_out = self.queue_plain(publication, fan_out.take());
+        if fan_out.is_some() {
+            return;
         }
         let matches = |key: &&Arc<str>| {
             shared(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
@@ -163,7 +196,7 @@ impl Sessions {
         let arrival = Arrival::new(proposal.address_of(bytes), bytes, &encoded);
         let own = Stored::new(arrival.stored.blob, &MessageRef { retain: true, ..*encoded.message() });
         let is_newer = |other: Stored| other.retained == own.retained && other.blob.sum != own.blob.sum;
-        if !self.table[slot].queue.since(since).filter_map(|item| item.stored).any(is_newer) {
+        if !self.table[slot].queue().since(since).filter_map(|item| item.stored).any(is_newer) {
             self.change_queue(slot, |editor| editor.publish(&arrival, Item { options, ..Item::default() }));
         }
     }
@@ -179,7 +212,7 @@ impl Sessions {
         });
         for messages in publication.messages.chunks(own.chunk_len).skip(own.chunk) {
             while let Some(target) = own.targets.get(own.target) {
-                self.queue(*target, Publication { messages, ..publication });
+                self.queue(*target, Publication { messages, ..publication }, own.targets.len());
                 self.spend(messages.len() as u64);
                 own.target += 1;
                 if !self.has_budget() && own.target < own.targets.len() {
@@ -193,7 +226,12 @@ impl Sessions {
         None
     }
 
-    fn queue(&mut self, target: Target, Publication { messages, view, seen }: Publication<'_>) {
+    fn queue(
+        &mut self,
+        target: Target,
+        Publication { messages, view, seen }: Publication<'_>,
+        targets: usize,
+    ) {
         let session = &self.table[target.session()];
         let options = options_for(target, session, &messages[0].stored);
         // A shard makes the other deliveries of plain subscriptions, or may have made them while it had the session.
@@ -209,7 +247,10 @@ impl Sessions {
         if is_wanted {
             let like = Item { options: options.pack(), ..Item::default() };
             self.change_queue(target.session(), |editor| {
-                messages.iter().for_each(|one| editor.publish(one, like))
+                messages.iter().for_each(|one| editor.publish(one, like));
+                if targets >= SHARING_TARGETS_MIN {
+                    editor.share_end();
+                }
             });
         }
     }

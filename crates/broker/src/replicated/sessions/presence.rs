@@ -57,6 +57,8 @@ impl Sessions {
         let (unix, counts_sent, forked_until) =
             (self.at.unix, self.has_current_rules(), self.counters.forked_until);
         self.update(slot, |session| {
+            // A packed queue has to get the limits by which it was counted.
+            session.queue_mut();
             let facts = counts_sent.then(|| session.widened(terms.facts.0, unix)).flatten();
             // The client may have released these identifiers on the other side of a split, and use them for new messages.
             if (1..forked_until).contains(&session.attached_in) {
@@ -69,9 +71,10 @@ impl Sessions {
         });
         if self.has_rules_3() {
             // The queue may have dropped a whole round of packet identifiers meanwhile.
-            self.work.has_new_rules |= self.table[slot].queue.renumber_before(u64::MAX);
+            self.work.has_new_rules |= self.table[slot].queue_mut().renumber_before(u64::MAX);
         }
-        let session @ Session { created_at, subscriptions, awaiting_rel, queue, .. } = &self.table[slot];
+        let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
+        let queue = session.queue();
         Answer::Attached(Box::new(Attached {
             handle: Handle { slot, attachment },
             is_present: kept.is_some(),
@@ -131,6 +134,7 @@ impl Sessions {
     /// No message from the position `sent` on has left.
     pub(super) fn detach(&mut self, slot: u32, how: Parting, sent: u64, change: impl FnOnce(&mut Session)) {
         let presence = Presence::detached(how, self.at);
+        self.parted.extend((self.at.own == Some(self.table[slot].node)).then_some(slot));
         self.update(slot, |session| {
             change(session);
             session.presence = presence;

@@ -1,5 +1,6 @@
 //! Every change of a queue passes here: its connection gets the next messages, and totals and marks follow.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -7,8 +8,10 @@ use consensus::Blob;
 
 use super::Sessions;
 use crate::DropReason;
+use crate::replicated::backlog::BlockPool;
 use crate::replicated::item::{Arrival, Delivery, Item};
 use crate::replicated::notice::{Notice, UNREAD_DROPS_MAX};
+use crate::replicated::packed::PACKED_LEN_MAX;
 use crate::replicated::queue::{Flow, Limits, Queue};
 use crate::replicated::request::{Address, Amount};
 use crate::replicated::session::Session;
@@ -28,6 +31,7 @@ pub(super) struct Editor<'a> {
     to: Option<(Address, &'a mut Vec<Notice>)>,
     /// The messages that were published to it, and their bytes.
     published: (u64, u64),
+    pool: &'a mut BlockPool,
 }
 
 impl Editor<'_> {
@@ -46,6 +50,18 @@ impl Editor<'_> {
     pub fn publish(&mut self, arrival: &Arrival<'_>, like: Item) {
         self.push(arrival, like);
         self.published = (self.published.0 + 1, self.published.1 + u64::from(arrival.stored.blob.len));
+    }
+
+    /// Many other queues get the same messages.
+    pub fn share_end(&mut self) {
+        if self.queue.backlog.len > PACKED_LEN_MAX {
+            self.queue.backlog.share_end(self.pool);
+        }
+    }
+
+    /// Many other queues may lose the same messages.
+    pub fn share_all(&mut self) {
+        self.queue.backlog.share_all(self.pool);
     }
 }
 
@@ -81,15 +97,16 @@ impl Sessions {
             (true, false) => Flow::Unlimited,
             (true, true) => queue.windowed(time),
         };
-        if !session.queue.has_limits() {
-            session.queue.limits = session.limits();
+        if !session.queue_mut().has_limits() {
+            session.queue_mut().limits = session.limits();
         }
-        let (before, had_backlog) = (Fill::of(&session.queue), session.queue.backlog.len > 0);
-        let (address, earlier_qos0) = (session.address_at(self.at.own), session.queue.backlog.qos0);
+        let (address, queue_max, queue) =
+            (session.address_at(self.at.own), session.rules.queue_max, session.queue_mut());
+        let (before, had_backlog, earlier_qos0) =
+            (Fill::of(queue), queue.backlog.len > 0, queue.backlog.qos0);
         let to =
             address.and_then(|address| Some((address, self.notices.get_mut(usize::from(address.shard))?)));
-        let mut editor =
-            Editor { flow: flow_of(&session.queue), queue: &mut session.queue, to, published: (0, 0) };
+        let mut editor = Editor { flow: flow_of(queue), queue, to, published: (0, 0), pool: &mut self.pool };
         let result = change(&mut editor);
         let Editor { queue, mut to, published: (count, bytes), .. } = editor;
         let flow = flow_of(queue);
@@ -101,7 +118,7 @@ impl Sessions {
                 notices.push(Notice::Deliver(*address, item.into()));
             }
         }
-        let dropped = match u64::from(session.rules.queue_max) {
+        let dropped = match u64::from(queue_max) {
             _ if queue.backlog.len == 0 => 0,
             _ if is_current => {
                 let mut report = |item| reported.iter_mut().for_each(|all| all.push(item));
@@ -117,7 +134,7 @@ impl Sessions {
         }
         let after = Fill::of(queue);
         if flow == Flow::Stopped {
-            queue.shrink();
+            session.shrink_queue();
         }
         session.dropped = session.dropped.saturating_add(dropped as u32);
         self.account(&Owner::Session(slot), before, after, dropped);
@@ -138,7 +155,13 @@ impl Sessions {
         });
         // Positions have no meaning here, and are not in an image.
         queue.next = 0;
-        let mut editor = Editor { queue: &mut queue, flow: Flow::Stopped, to: None, published: (0, 0) };
+        let mut editor = Editor {
+            queue: &mut queue,
+            flow: Flow::Stopped,
+            to: None,
+            published: (0, 0),
+            pool: &mut self.pool,
+        };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
         let of_qos0 = if self.has_rules_3() && count > 0 { queue.limit_qos0(earlier_qos0, drop) } else { 0 };
         let (dropped, after) = (of_qos0 + queue.free_capacity(count, bytes, drop), Fill::of(&queue));
@@ -155,7 +178,11 @@ impl Sessions {
         }
         let (mut items, reported_max) = (Vec::new(), if self.reports_drops() { UNREAD_DROPS_MAX } else { 0 });
         let report = |item| items.extend((items.len() < reported_max).then_some(item));
-        let dropped = self.change_queue(slot, |editor| editor.queue.shorten(most, report));
+        let dropped = self.change_queue(slot, |editor| {
+            let dropped = editor.queue.shorten(most, report);
+            editor.share_all();
+            dropped
+        });
         self.table[slot].dropped = self.table[slot].dropped.saturating_add(dropped as u32);
         self.count_drops(&Owner::Session(slot), DropReason::Shortened, dropped);
         self.report_drops(slot, items, DropReason::Shortened);
@@ -175,10 +202,16 @@ impl Sessions {
             Owner::Group(key) => self.change_work_queue(key, |editor| add(editor.queue)),
             Owner::Session(slot) => {
                 let session = &mut self.table[*slot];
-                let before = Fill::of(&session.queue);
-                session.queue.limits = session.limits();
-                add(&mut session.queue);
-                let after = Fill::of(&session.queue);
+                let (limits, queue) = (session.limits(), session.queue_mut());
+                let before = Fill::of(queue);
+                queue.limits = limits;
+                add(queue);
+                let after = Fill::of(queue);
+                if queue.backlog.len > PACKED_LEN_MAX {
+                    queue.backlog.share_end(&mut self.pool);
+                } else if !session.is_attached() {
+                    session.shrink_queue();
+                }
                 self.account(owner, before, after, 0);
             }
         }
@@ -242,19 +275,29 @@ impl Sessions {
         Owner::after(last, &self.table.pages, &self.work_queues)
     }
 
-    pub(in crate::replicated) fn queue_of<'a>(&'a self, owner: &'a Owner) -> Option<(&'a str, &'a Queue)> {
+    pub(in crate::replicated) fn queue_of<'a>(
+        &'a self,
+        owner: &'a Owner,
+    ) -> Option<(&'a str, Cow<'a, Queue>)> {
         owner.find(&self.table.pages, &self.work_queues)
     }
 
     /// Searches the queue of one session, or all.
     pub(super) fn find_blobs(&self, slot: Option<u32>, mut sums: BTreeSet<u64>) -> Vec<Blob> {
-        let one = slot.and_then(|slot| self.table.pages.get(slot)).map(|session| &session.queue);
-        let all = self.table.iter().map(|(_, session)| &session.queue).chain(self.work_queues.values());
-        let (queues, count) = (one.into_iter().chain(all.take_while(|_| slot.is_none())), sums.len());
-        let blobs = queues.flat_map(|queue| queue.iter(0)).filter_map(|item| Some(item.stored?.blob));
-        let blobs =
-            blobs.chain(self.delayed.copies.iter().map(|(_, blob)| *blob).take_while(|_| slot.is_none()));
-        blobs.filter(|blob| sums.remove(&blob.sum)).take(count).collect()
+        let one = slot.and_then(|slot| self.table.pages.get(slot)).map(Session::queue);
+        let all = self.table.iter().map(|(_, session)| session.queue());
+        let all = all.chain(self.work_queues.values().map(Cow::Borrowed)).take_while(|_| slot.is_none());
+        let mut found = Vec::new();
+        for queue in one.into_iter().chain(all) {
+            let (blobs, count) = (queue.iter(0).filter_map(|item| Some(item.stored?.blob)), sums.len());
+            found.extend(blobs.filter(|blob| sums.remove(&blob.sum)).take(count));
+            if sums.is_empty() {
+                return found;
+            }
+        }
+        let delayed = self.delayed.copies.iter().map(|(_, blob)| *blob).take_while(|_| slot.is_none());
+        found.extend(delayed.filter(|blob| sums.remove(&blob.sum)));
+        found
     }
 }
 

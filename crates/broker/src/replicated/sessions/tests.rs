@@ -154,7 +154,8 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 sessions.begin(position);
                 sessions.apply(from, index - 1, proposal, position);
                 lost.into_iter().for_each(|node| _ = sessions.lose(*node, position));
-                journal.extend(sessions.finish(position));
+                assert!(sessions.finish(position));
+                journal.extend(sessions.take_blobs());
             }
             let state =
                 |of: &Sessions| (of.image().comparable(), of.due_at(), of.size().image, of.size().blobs);
@@ -181,10 +182,14 @@ fn apply(sessions: &mut Sessions, journal: &mut Vec<u8>, seen: u64, bytes: &[u8]
     sessions.begin(position);
     sessions.set_budget(if position.is_author { u64::MAX } else { 0 });
     while !sessions.apply(NodeKey::of([1; 16]), seen, proposal, position) {
-        journal.extend(sessions.pause());
+        journal.extend(sessions.take_blobs());
         position.new_blobs = journal.len() as u64;
     }
-    journal.extend(sessions.finish(position));
+    while !sessions.finish(position) {
+        journal.extend(sessions.take_blobs());
+        position.new_blobs = journal.len() as u64;
+    }
+    journal.extend(sessions.take_blobs());
 }
 
 /// By an image of format 1, if the rules allow that.
@@ -252,7 +257,8 @@ fn run(rng: &mut Rng, sessions: &Sessions) -> Vec<Vec<u8>> {
         Some(Presence::Attached { attachment, .. }) => Handle { slot, attachment },
         _ => Handle { slot, attachment: 0 },
     };
-    let first = session.and_then(|session| session.queue.window.front()).map_or(0, |item| item.position);
+    let first =
+        session.and_then(|session| session.queue().window.front().copied()).map_or(0, |item| item.position);
     frame::begin(
         &mut head,
         Head { publication: Publication(0), reach: Reach::Everyone, retained: None, is_burst: false },

@@ -1,6 +1,7 @@
 //! The versions of the rules. The rules of format 1 hold while any member runs a release that has no others, and then the state has
 //! nothing that such a member lacks. The current ones add the [`Extension`]s, windows, limits in bytes and work queues.
-//! Rules 3 have the same shape of the state, and only do more: they shorten queues, and renumber messages that stay in flight (ADR 0060).
+//! Rules 3 have the same shape of the state, and only do more: they shorten queues, renumber messages that stay in flight, give absent
+//! sessions new limits, slice the fan-out of wills, and release sessions into memory (ADR 0060, 0061).
 
 use consensus::{FORMAT_2_RULES, NodeKey};
 
@@ -26,7 +27,7 @@ impl Sessions {
         let slots: Vec<u32> = self
             .table
             .iter()
-            .filter(|(_, session)| session.queue.len() > 0 || session.is_attached())
+            .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
             .map(|(slot, _)| slot)
             .collect();
         if self.has_current_rules() {
@@ -77,7 +78,10 @@ impl Sessions {
             Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
                 self.report_expired(slot);
                 self.count_expired(|all| {
-                    all.change_queue(slot, |editor| editor.queue.backlog.remove_expired(unix))
+                    all.change_queue(slot, |editor| {
+                        editor.queue.backlog.remove_expired(unix);
+                        editor.share_all();
+                    })
                 });
             }
             Extension::ExpireInGroup(key) => {
@@ -99,7 +103,17 @@ impl Sessions {
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
             Extension::Shorten(slot, most) if self.has_rules_3() => self.shorten(slot, most),
             Extension::ShortenGroup(key, most) if self.has_rules_3() => self.shorten_work_queue(key, most),
+            Extension::Limit { id, attached_in, queue, expiry } if self.has_rules_3() => {
+                self.set_limits(id, attached_in, queue, expiry)
+            }
+            Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
+            Extension::Flushed { index, shard, shards } => self.note_flushed(from, index, shard, shards),
+            Extension::Release { id, attachment, received } if self.has_rules_3() => {
+                self.release(from, id, attachment, received)
+            }
             Extension::Abandon(_)
+            | Extension::Limit { .. }
+            | Extension::Release { .. }
             | Extension::Expire(_)
             | Extension::Shorten(..)
             | Extension::ShortenGroup(..) => {}

@@ -8,7 +8,7 @@ use consensus::{Blob, NodeKey};
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::{DUE_MAX, Sessions};
+use super::Sessions;
 use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
@@ -41,7 +41,7 @@ pub(in crate::replicated) enum WillRecord {
 
 pub(in crate::replicated) struct Wills {
     pub copies: Paged<u8, Arc<str>, WillCopy>,
-    count: usize,
+    pub count: usize,
     /// A CONNECT with one of these client ids has to reach the replica.
     pub known: IdFilterWriter,
     timers: BTreeSet<(u64, Arc<str>)>,
@@ -201,13 +201,13 @@ impl Sessions {
         self.wills.is_renewed &= self.at.own != Some(node);
     }
 
-    pub(super) fn publish_orphaned_wills(&mut self) {
-        for _ in 0..DUE_MAX {
-            let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
-            let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { break };
-            let last = self.wills.published.entry(copy.node).or_default();
-            *last = copy.stamp.max(*last);
-            self.publish_will(&copy.message.0, None);
-        }
+    /// Returns false if none is due.
+    pub(super) fn publish_orphaned_will(&mut self) -> bool {
+        let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
+        let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { return false };
+        let last = self.wills.published.entry(copy.node).or_default();
+        *last = copy.stamp.max(*last);
+        self.publish_will(&copy.message.0, None);
+        true
     }
 }

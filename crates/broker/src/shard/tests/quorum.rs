@@ -9,10 +9,12 @@ mod groups;
 mod limits;
 mod members;
 mod merging;
+mod rezoning;
 mod sessions;
 mod shortages;
 mod splits;
 mod stopping;
+mod switching_back;
 mod time;
 mod wills;
 

@@ -91,7 +91,7 @@ export const whenApplied = (applies) =>
     at_once: t("at once"),
     new_connections: t("for new connections"),
     unless_announced: t("at once; MQTT 5 clients when they reconnect"),
-    unless_replicated: t("at once; replicated sessions when they reconnect"),
+    unless_replicated: t("at once; replicated sessions when their connection ends"),
   })[applies] ?? t("after a restart");
 
 /** @param {{ of: Outcome }} props */

@@ -46,6 +46,7 @@ impl Worker {
                 self.will_answered(connection, round, &client, &answers);
             }
             ShardCommand::Configure { settings, reply } => {
+                self.host.iter_mut().for_each(|host| host.set_zones(&settings.zones));
                 shard.set_settings(*settings);
                 answer(reply, ());
             }
@@ -115,7 +116,10 @@ impl Worker {
             ShardCommand::Barrier(reply) => answer(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::Shrink(pools) => self.shrink(pools, now),
-            ShardCommand::ReleaseMemory => release_free_memory(),
+            ShardCommand::ReleaseMemory => {
+                self.lending.release_memory();
+                release_free_memory();
+            }
         }
     }
 
@@ -148,6 +152,11 @@ impl Worker {
                     reply,
                     shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)),
                 );
+            }
+            ClientCommand::EndAbsent { ids, reply } => {
+                let mut ended = shard.end_absent(&ids, now, fx);
+                ended.extend(replica.into_iter().flat_map(|replica| replica.end_absent(&ids)));
+                answer(reply, ended);
             }
             ClientCommand::Subscribe { client, filter, qos, reply } => {
                 let is_done = shard.subscribe_for(&client, &filter, qos, fx);

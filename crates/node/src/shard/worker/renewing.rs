@@ -35,7 +35,7 @@ impl Worker {
         }
         let slots = self.renewal.slot..self.renewal.slot + VISITS_A_TURN;
         self.renewal.slot = slots.end;
-        self.shard.set_zones_of_absent(slots)
+        self.shard.set_zones_of_absent(slots, now, &mut self.effects)
     }
 
     /// Gives a connection the last generation of its listener, or ends it if there is none. Returns the cost in visits.

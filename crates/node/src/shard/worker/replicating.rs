@@ -1,19 +1,63 @@
 //! Sessions on a quorum of disks. Each shard sends its requests to shard 0 at the end of a turn. Shard 0 drives the replica of the
-//! node, whose frames share its data lanes.
+//! node, whose frames share its data lanes. While the replica is on its own thread, the messages that need it wait here.
 
 use std::sync::atomic::Ordering;
 
 use broker::Ticket;
 use broker::replicated::{Notices, Output, Replica};
-use consensus::{Effect, Event, NodeKey};
+use consensus::{Effect, Event};
 
 use super::*;
-use crate::replica::{Job, ReplicaMessage, Tell};
-use crate::shard::message::answer;
+use crate::replica::{Job, ReplicaMessage, ReplicaThread, Tell, Turn};
+use crate::shard::message::{ClientCommand, ShardCommand, answer};
 use crate::status::ReplicaStatus;
 
 /// Marks the answer to the routes of the replica. The tickets of the machine count from 1.
 pub(super) const REPLICA_ROUTES: Ticket = Ticket(0);
+
+/// The thread of the replica. It starts with the first long turn.
+#[derive(Default)]
+pub(super) struct Lending {
+    thread: Option<ReplicaThread>,
+    /// `Some` while that thread has the replica.
+    pub waiting: Option<Vec<ShardMessage>>,
+}
+
+impl Lending {
+    pub fn release_memory(&self) {
+        self.thread.iter().for_each(ReplicaThread::release_memory);
+    }
+}
+
+/// True if the message reads or changes the replica, or has to follow those that do.
+pub(super) fn needs_replica(message: &ShardMessage) -> bool {
+    use ClientCommand::{Ban, Clients, EndAbsent, Kick, Subscribe, Unsubscribe};
+    use ShardCommand::{Barrier, Configure, DurableSessions, Metrics, ReplicatedRoutes, Shrink, TakeDrops};
+    matches!(
+        message,
+        ShardMessage::Replica(_)
+            | ShardMessage::RoutesIn(REPLICA_ROUTES)
+            | ShardMessage::Query(_)
+            | ShardMessage::Stop
+            | ShardMessage::Client(
+                Clients { .. }
+                    | Kick { .. }
+                    | EndAbsent { .. }
+                    | Subscribe { .. }
+                    | Unsubscribe { .. }
+                    | Ban { .. }
+            )
+            | ShardMessage::Command(
+                TakeDrops(_)
+                    | ReplicatedRoutes(_)
+                    | Configure { .. }
+                    | DurableSessions(_)
+                    | Metrics(_)
+                    | Barrier(_)
+                    | Shrink(_)
+            )
+    )
+}
 
 impl Worker {
     pub(super) fn replica_status(&self, now: Now) -> Option<ReplicaStatus> {
@@ -31,7 +75,10 @@ impl Worker {
     pub(super) fn tell_replica(&mut self, message: ReplicaMessage, now: Now) {
         let at = self.log_now(now);
         let Some(host) = &mut self.host else {
-            return self.effects.siblings[0].sender.send(ShardMessage::Replica(message));
+            return match &mut self.lending.waiting {
+                Some(waiting) => waiting.push(ShardMessage::Replica(message)),
+                None => self.effects.siblings[0].sender.send(ShardMessage::Replica(message)),
+            };
         };
         match message {
             ReplicaMessage::Batch(batch) => host.submit(batch, at),
@@ -57,6 +104,7 @@ impl Worker {
             ReplicaMessage::ImportDamaged(messages) => {
                 host.report(Event::BlobsLost(messages), &self.shared.control)
             }
+            ReplicaMessage::ImportRead => host.holds_old_state = false,
             ReplicaMessage::HasImported(reply) => answer(reply, host.import.is_none()),
             ReplicaMessage::ImportProgress(progress) => host.import = progress,
             ReplicaMessage::IsReady(reply) => {
@@ -98,6 +146,9 @@ impl Worker {
         if let Some(batch) = self.shard.take_batch(now) {
             self.tell_replica(ReplicaMessage::Batch(batch), now);
         }
+        if self.lending.waiting.is_some() {
+            return;
+        }
         let (at, frames) = (self.log_now(now), self.effects.lanes.take_replica_frames());
         let Some(host) = &mut self.host else { return };
         let is_due = !frames.is_empty() || host.wake_at.is_some_and(|due| due <= now.0);
@@ -107,14 +158,34 @@ impl Worker {
         host.look_around(&self.shared.memory);
         let Some((replica, _)) = &mut host.running else { return };
         replica.select(&self.effects.observers.selection);
-        for (from, frame) in frames {
-            replica.receive(NodeKey::of(from.0), &frame, at);
+        let is_busy = replica.is_busy();
+        if is_busy && self.lending.thread.is_none() {
+            self.lending.thread = ReplicaThread::start(self.effects.siblings[0].clone()).ok();
         }
-        let output = replica.turn(at);
-        host.wake_at = replica.wake_at(at);
-        self.shared.has_replicated_sessions.store(!replica.sessions().is_empty(), Ordering::Relaxed);
-        self.shared.has_current_log.store(replica.sessions().has_current_rules(), Ordering::Relaxed);
-        host.answer_queries();
+        if let Some(thread) = self.lending.thread.as_ref().filter(|_| is_busy) {
+            let host = self.host.take().expect("the shard has the replica");
+            thread.take(Turn { host, frames, now: at });
+            self.lending.waiting = Some(Vec::new());
+        } else {
+            let output = host.turn(frames, at);
+            self.end_replica_turn(output, now);
+        }
+    }
+
+    pub(super) fn take_replica_back(&mut self, host: Box<Host>, output: Output, now: Now) {
+        self.host = Some(host);
+        let waiting = self.lending.waiting.take();
+        self.end_replica_turn(output, now);
+        waiting.into_iter().flatten().for_each(|message| self.receive(message, now));
+    }
+
+    fn end_replica_turn(&mut self, output: Output, now: Now) {
+        let at = self.log_now(now);
+        let Some(host) = &mut self.host else { return };
+        if let Some(sessions) = host.replica().map(Replica::sessions) {
+            self.shared.has_replicated_sessions.store(!sessions.is_empty(), Ordering::Relaxed);
+            self.shared.has_current_log.store(sessions.has_current_rules(), Ordering::Relaxed);
+        }
         host.update_alarms(&self.shared.control, at);
         self.carry_out(output, now);
     }

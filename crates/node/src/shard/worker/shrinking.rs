@@ -23,6 +23,7 @@ impl Worker {
         if pools == Pools::Free {
             self.received_frames = Default::default();
         }
+        self.lending.release_memory();
         release_free_memory();
         if pools == Pools::Free {
             release_gaps();

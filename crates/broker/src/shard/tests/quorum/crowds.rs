@@ -95,3 +95,33 @@ fn broadcasts_are_queued_or_refused_within_the_memory_of_the_smallest_node() {
     nodes.wait(1_000);
     assert_eq!(nodes[2].replica().queued, 60 * taken);
 }
+
+#[test]
+fn a_will_for_a_crowd_is_queued_in_slices() {
+    let nodes = quorum_with(3, |config| config.slice = 1);
+    let filter = |n: usize| (0..7).map(|level| ["a", "+"][n >> level & 1]).collect::<Vec<_>>().join("/");
+    for id in 0..10 {
+        let mut client = device(&nodes[0], &format!("hoarder-{id}"));
+        (0..128).for_each(|n| _ = client.subscribe(&filter(n), 1));
+        client.close();
+    }
+    // One will is due at once, and the other one by a timer.
+    for (delay, before) in [(0, 0), (1, 1_280)] {
+        drop(nodes[1].connect("server").expiry(600).will(&filter(0), "offline").will_delay(delay).open());
+        nodes.until("a part is queued", || nodes[0].replica().queued > before);
+        assert!(nodes[0].replica().queued < before + 100);
+        nodes.until("all is queued", || nodes.iter().all(|node| node.replica().queued == before + 1_280));
+    }
+}
+
+#[test]
+fn many_filters_with_one_subscription_each_have_a_weight_together() {
+    let nodes = quorum_with(1, |config| config.slice = 64);
+    let filter = |n: usize| (0..8).map(|level| ["a", "+"][n >> level & 1]).collect::<Vec<_>>().join("/");
+    let mut client = device(&nodes[0], "hoarder");
+    (0..256).for_each(|n| _ = client.subscribe(&filter(n), 1));
+    nodes[0].limit_memory(1_000);
+    nodes.wait(500);
+    assert_eq!(nodes[0].client("publisher").try_publish(&filter(0), "heavy", 1), Reason::QuotaExceeded);
+    assert_eq!(nodes[0].replica().queued, 0);
+}

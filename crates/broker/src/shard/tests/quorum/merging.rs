@@ -105,3 +105,24 @@ fn an_import_does_not_go_on_with_the_packet_identifiers_of_the_other_history() {
     let message = resumed(&nodes[0], "device").message();
     assert_eq!((message.text.as_str(), message.id), ("held", 1));
 }
+
+#[test]
+fn a_node_without_memory_for_two_states_sets_its_own_aside_before_it_takes_the_other() {
+    let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+    (0..3_000).for_each(|n| absent(&nodes[0], &format!("crowd-{n}"), "all", 1));
+    nodes[0].client("publisher").publish("all", "early", 1);
+    absent(&nodes[0], "device", "t", 1);
+    nodes.iter().for_each(|node| node.limit_memory(500_000));
+    nodes.cut(&[1]);
+    nodes.iter().for_each(goes_on_alone);
+    publish(&nodes[0], 1..=3);
+    publish(&nodes[1], 4..=6);
+    nodes.heal();
+    are_merged(&nodes, 3_006);
+    let has_made_room = |node: &Node| {
+        let events = node.events();
+        events.windows(2).any(|two| matches!(two, [consensus::Event::Merged, consensus::Event::Discarded]))
+    };
+    assert!(nodes.iter().any(has_made_room));
+    gets_each_once(&mut resumed(&nodes[0], "device"), 1..=6);
+}

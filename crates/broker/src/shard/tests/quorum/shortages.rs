@@ -136,3 +136,20 @@ fn a_node_that_returns_drops_its_outdated_state_if_two_do_not_fit_into_its_memor
     assert!(nodes[2].events().contains(&consensus::Event::Discarded), "{:?}", nodes[2].events());
     assert_eq!(nodes[2].replica().queued, 12 * 5_000);
 }
+
+#[test]
+fn delayed_messages_are_refused_only_for_a_large_backlog_or_as_one() {
+    let (nodes, mut live) = with_good_neighbours(Overflow::Refuse);
+    absent(&nodes[0], "abandoned", "readings", 1);
+    nodes[2].limit_memory(20_000);
+    let mut publisher = nodes[1].client("sensor");
+    let mut is_taken = |topic: &str| {
+        nodes.wait(2);
+        !publisher.try_publish(topic, "x", 1).is_error()
+    };
+    assert!((0..2_000).take_while(|_| is_taken("readings")).count() < 2_000);
+    assert!(!is_taken("$delayed/1/readings") && is_taken("$delayed/1/live"));
+    assert_eq!(live.message().text, "x");
+    assert!((0..2_000).take_while(|_| is_taken("$delayed/600/live")).count() < 2_000);
+    are_served(&nodes, live);
+}

@@ -118,7 +118,7 @@ impl Host {
             return;
         };
         let mut recovery = journal.recover(1, 0);
-        let drafts = recovery.final_state().import(fork, self.replica_mut().sessions().known());
+        let drafts = recovery.final_state().since(fork).import(self.replica_mut().sessions().known());
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
                 journal.append(address, &record);

@@ -97,6 +97,22 @@ impl Node {
         self.change(|host| set(&mut host.next_config));
     }
 
+    /// Changes its zone while it runs, as `emqx_ctl conf set` does.
+    pub fn set_zone(&self, set: impl FnOnce(&mut ::config::Zone)) {
+        self.world.change(|world| {
+            let (now, host) = (Now(world.now()), &mut world.hosts[self.number]);
+            set(&mut host.config.zone);
+            host.next_config.zone = host.config.zone.clone();
+            let mut settings = host.config.of_shards();
+            settings.zones.insert(host.config.zone.name.clone(), host.config.zone.clone().into());
+            host.replica_mut().set_zones(&settings.zones);
+            world.each_machine(self.number, |m| {
+                m.shard.set_settings(settings.clone());
+                m.shard.set_zones_of_absent(0..1_000, now, &mut m.driver);
+            });
+        });
+    }
+
     pub fn config(&self) -> Config {
         self.host(|host| host.config.clone())
     }

@@ -1,0 +1,140 @@
+//! Ends a selection of the sessions whose clients are away.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::Node;
+use node::shard::message::{ClientCommand, ShardHandle};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use super::clients::filter::{ClientFilter, FILTERS};
+use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table, silent};
+use crate::state::Admin;
+
+const EXAMPLES_MAX: usize = 10;
+/// Time limit of one node, and of the Raft log for one step.
+const NODE_LIMIT: Duration = Duration::from_secs(100);
+const STEP_LIMIT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(5);
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    POST "/api/v4/sessions/end" end, "Deletes the sessions without a connection that match the filters of the list of clients. It only counts them unless the field dry_run is false." (EndBody) -> Ended where FILTERS;
+    POST "/api/v4/nodes/{node}/sessions/end" end, "Does the same on one node." (EndBody) -> Ended where FILTERS;
+};
+
+query_table! {
+    "EndAbsent" EndAbsent(filter: ClientFilter, dry_run: bool) -> Ended = |admin| end_local(&admin.node, filter, dry_run).await;
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct EndBody {
+    dry_run: Option<bool>,
+}
+
+/// The sessions that have ended, or would.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Ended {
+    pub dry_run: bool,
+    pub sessions: u64,
+    /// In their queues.
+    pub messages: u64,
+    pub bytes: u64,
+    /// The client ids of up to ten of them.
+    pub examples: Vec<String>,
+    /// Members whose sessions are missing here: they are down, run an earlier release, or have no quorum.
+    pub unfinished: Vec<String>,
+}
+
+impl Ended {
+    fn add(&mut self, other: Ended) {
+        self.sessions += other.sessions;
+        (self.messages, self.bytes) = (self.messages + other.messages, self.bytes + other.bytes);
+        self.examples.extend(other.examples.into_iter().take(EXAMPLES_MAX - self.examples.len()));
+        self.unfinished.extend(other.unfinished);
+    }
+}
+
+async fn end(admin: &Admin, request: Request) -> Result<Answer> {
+    // A mistyped filter must not select all sessions.
+    request.check_filters(&FILTERS)?;
+    let dry_run = request.body::<EndBody>()?.dry_run != Some(false);
+    let query = EndAbsent(ClientFilter::of(&request)?.unwrap_or_default(), dry_run);
+    let mut all = Ended { dry_run, ..Ended::default() };
+    for (_, outcome) in query::try_all(admin, request.scope(), NODE_LIMIT, query).await? {
+        outcome.into_iter().for_each(|ended| all.add(ended));
+    }
+    all.unfinished.extend(silent::noted());
+    Answer::data(&all)
+}
+
+async fn end_local(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
+    let (filter, mut all) = (Arc::new(filter), Ended::default());
+    for shard in &node.shards {
+        if end_in_shard(shard, &filter, dry_run, &mut all).await.is_none() {
+            all.unfinished.push(node.name.clone());
+            break;
+        }
+    }
+    all
+}
+
+/// The shard does other work between two steps. `None` if the node stops, or the Raft log does not take a step.
+async fn end_in_shard(
+    shard: &ShardHandle,
+    filter: &Arc<ClientFilter>,
+    dry_run: bool,
+    all: &mut Ended,
+) -> Option<()> {
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let filter = filter.clone();
+        let step = shard.query(move |view| {
+            let mut found = BTreeMap::<Arc<str>, _>::new();
+            let next = view.visit(from, |client| {
+                if !client.connected && filter.matches(client) {
+                    found.insert(
+                        client.identity.client_id.into(),
+                        (client.mqueue_len as u64, client.mqueue_bytes),
+                    );
+                }
+            });
+            (found, next)
+        });
+        let found;
+        (found, next) = step.await.ok()?;
+        let mut ids: Vec<_> = found.keys().cloned().collect();
+        if !dry_run && !ids.is_empty() {
+            ids = shard.ask(|reply| ClientCommand::EndAbsent { ids, reply }).await.ok()?;
+            timeout(STEP_LIMIT, are_gone(shard, ids.clone())).await.ok()??;
+        }
+        for id in ids {
+            let (messages, bytes) = found[&id];
+            all.add(Ended {
+                sessions: 1,
+                messages,
+                bytes,
+                examples: vec![id.to_string()],
+                ..Ended::default()
+            });
+        }
+    }
+    Some(())
+}
+
+/// Waits until the Raft log has ended the replicated ones of these sessions. A client may also return meanwhile.
+async fn are_gone(shard: &ShardHandle, mut ids: Vec<Arc<str>>) -> Option<()> {
+    loop {
+        let left = shard.query(move |view| {
+            ids.retain(|id| view.replica.is_some_and(|replica| replica.index_entry(id).is_some()));
+            ids
+        });
+        ids = left.await.ok()?;
+        if ids.is_empty() {
+            return Some(());
+        }
+        sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,208 @@
+//! A replicated session goes back into memory when no member asks for `quorum` any more (ADR 0061). Its client stays connected.
+//!
+//! Each message of a plain subscription comes twice: through the Raft log, and as a *live copy* from its publisher's shard. A replicated
+//! session ignores the live copies of QoS 1 and 2. A round changes some clients from the one way to the other:
+//!
+//! 1. The shard records the messages of the Raft log, until the live copies of all earlier ones have arrived.
+//! 2. It holds the live copies too, until the Raft log has applied all requests that any shard had made before.
+//! 3. It ignores the Raft log, until the live copies of all recorded messages have arrived.
+//! 4. The sessions are in memory, and get the held copies that were not recorded. When all nodes know that, the Raft log releases them.
+//!
+//! A connection that ends before the last step leaves its session complete in the Raft log.
+
+use config::SessionDurability;
+use mqtt::session::EncodeCache;
+use mqtt::{MessageRef, Now, Reason};
+
+use super::Shard;
+use crate::effects::{Effects, Extent};
+use crate::event::Cause;
+use crate::mailbox::QueuedMessage;
+use crate::pending::Pending;
+use crate::replicated::item::Item;
+use crate::replicated::outbox::Attachment;
+use crate::replicated::request::Extension;
+use crate::replicated::switch_back::{Step, Switched};
+use crate::subscription::Options;
+
+/// The clients of one round, and the slots in which they are searched.
+const CLIENTS_MAX: usize = 1_000;
+const SLOTS_MAX: u32 = 16_384;
+const HELD_BYTES_MAX: usize = 64 << 20;
+/// Milliseconds after which frames that have reached this node have reached this shard.
+const SETTLE_MS: u64 = 100;
+/// Milliseconds between two searches through all slots, and that a flush may take.
+const PAUSE_MS: u64 = 250;
+const FLUSH_LIMIT_MS: u64 = 5_000;
+
+impl Shard {
+    /// Takes the next step, if that is due.
+    pub(super) fn switch_back_some(&mut self, now: Now, fx: &mut impl Effects) {
+        if self.outbox.switch_back_at().is_none_or(|at| now < at) {
+            return;
+        }
+        match self.outbox.switch_back.step {
+            Step::Idle => self.begin_switch_back(now, fx),
+            Step::Recorded => {
+                let state = &mut self.outbox.switch_back;
+                (state.step, state.due_at) = (Step::Flushing, now.plus(FLUSH_LIMIT_MS));
+                let flush =
+                    Extension::Flush { shard: self.subscriptions.destination.number(), round: state.round };
+                self.outbox.extension(&flush);
+            }
+            Step::Flushing => {
+                self.keep_switching(|_| false, fx);
+                self.outbox.switch_back.step = Step::Idle;
+            }
+            Step::Drained => self.finish_switch_back(now, fx),
+            Step::Recording | Step::Draining => {}
+        }
+    }
+
+    fn begin_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
+        let (first, mut slots) = (self.outbox.switch_back.next_slot, Vec::new());
+        let (mut slot, end) = (first, self.clients.slot_end());
+        while slot < end.min(first + SLOTS_MAX) && slots.len() < CLIENTS_MAX {
+            let is_for_memory = self
+                .clients
+                .get(slot)
+                .is_some_and(|it| it.zone.session_durability == SessionDurability::Memory);
+            if let Some(attachment) =
+                self.outbox.attachment(slot).filter(|it| is_for_memory && is_drained(it))
+            {
+                attachment.switch = Some(Box::default());
+                slots.push(slot);
+            }
+            slot += 1;
+        }
+        let state = &mut self.outbox.switch_back;
+        (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(PAUSE_MS)) };
+        if !slots.is_empty() {
+            (state.round, state.slots, state.held_bytes) = (state.round + 1, slots, 0);
+            self.await_live_copies(Step::Recording, now, fx);
+        }
+    }
+
+    fn await_live_copies(&mut self, step: Step, now: Now, fx: &mut impl Effects) {
+        (self.outbox.switch_back.step, self.outbox.switch_back.due_at) = (step, Now(u64::MAX));
+        self.when_routes_in(Extent::Delivered, Pending::LiveCopies, now, fx);
+    }
+
+    pub(super) fn live_copies_arrived(&mut self, now: Now) {
+        let state = &mut self.outbox.switch_back;
+        state.step = if state.step == Step::Recording { Step::Recorded } else { Step::Drained };
+        state.due_at = now.plus(SETTLE_MS);
+    }
+
+    pub(super) fn flushed(&mut self, round: u64, now: Now, fx: &mut impl Effects) {
+        if (self.outbox.switch_back.round, self.outbox.switch_back.step) == (round, Step::Flushing) {
+            self.keep_switching(
+                |own| is_drained(own) && own.switch.as_ref().is_some_and(|it| !it.is_incomplete),
+                fx,
+            );
+            self.await_live_copies(Step::Draining, now, fx);
+        }
+    }
+
+    /// The other clients of the round stay replicated for now.
+    fn keep_switching(&mut self, stays: impl Fn(&Attachment) -> bool, fx: &mut impl Effects) {
+        for slot in self.outbox.switch_back.slots.clone() {
+            if self
+                .outbox
+                .attachment(slot)
+                .filter(|own| !stays(own))
+                .and_then(|own| own.switch.take())
+                .is_some()
+            {
+                // Retained messages have waited.
+                self.pump(slot, fx);
+            }
+        }
+    }
+
+    /// Returns true if a switching client does not get this item of the Raft log.
+    #[cold]
+    pub(super) fn skips_logged(&mut self, slot: u32, item: &Item) -> bool {
+        let step = self.outbox.switch_back.step;
+        let overlap = self.outbox.attachment(slot).and_then(|own| own.switch.as_mut());
+        let is_doubled = item.group == 0 && item.qos() > 0;
+        if is_doubled && step < Step::Draining {
+            overlap
+                .zip(item.stored)
+                .into_iter()
+                .for_each(|(overlap, stored)| overlap.add_logged(stored.blob));
+        }
+        is_doubled && step >= Step::Draining
+    }
+
+    #[cold]
+    pub(super) fn hold_live_copy(
+        &mut self,
+        slot: u32,
+        options: Options,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+    ) {
+        let has_capacity = self.outbox.switch_back.held_bytes < HELD_BYTES_MAX;
+        let Some(overlap) = self.outbox.attachment(slot).and_then(|own| own.switch.as_mut()) else { return };
+        overlap.is_incomplete |= !has_capacity;
+        if has_capacity {
+            let message = cache.shared_message(message).clone();
+            let bytes = size_of::<QueuedMessage>() + message.as_bytes().len();
+            overlap.add_live(QueuedMessage::new(message, options, 0));
+            self.outbox.switch_back.held_bytes += bytes;
+        }
+    }
+
+    fn finish_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
+        self.outbox.switch_back.step = Step::Idle;
+        let slots = std::mem::take(&mut self.outbox.switch_back.slots);
+        let switched = slots.into_iter().filter_map(|slot| self.switch_back(slot, now, fx)).collect();
+        self.when_routes_in(Extent::Cluster, Pending::Release(switched), now, fx);
+    }
+
+    fn switch_back(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<Switched> {
+        let own = self.outbox.attachment(slot)?;
+        let overlap = own.switch.take()?;
+        // Messages of its groups may wait for the disk.
+        if overlap.is_incomplete || own.feed.is_some() {
+            // Its next connection gets the messages that this one has ignored.
+            self.clients[slot].will = None;
+            self.dismiss(slot, Reason::ServerBusy, Cause::Adopted, now, fx);
+            return None;
+        }
+        let Attachment { handle, received, .. } = self.outbox.set_attachment(slot, None)?;
+        let client = &mut self.clients[slot];
+        client.is_replicated = false;
+        client.mailbox.set_elsewhere(0, false);
+        for queued in client.mailbox.extract(|_| true) {
+            // It has a position in place of its publication.
+            client
+                .mailbox
+                .push_restored(QueuedMessage { publication: Default::default(), ..queued }, &client.zone);
+        }
+        if client.is_kept_here() {
+            self.subscriptions.set_persistent(client, true, fx);
+            client.announce_lifetime(fx);
+        }
+        self.subscriptions.count_as_member(slot, client, fx);
+        let id = client.id.clone();
+        for queued in overlap.into_missing() {
+            self.stats.messages_delivered += 1;
+            self.accept_waited(slot, queued, fx);
+        }
+        self.pump(slot, fx);
+        Some(Switched { id, attachment: handle.attachment, received })
+    }
+
+    pub(super) fn release_switched(&mut self, all: Vec<Switched>) {
+        for Switched { id, attachment, received } in all {
+            self.outbox.extension(&Extension::Release { id: &id, attachment, received });
+        }
+    }
+}
+
+/// True if the connection has all messages that the Raft log has for it.
+fn is_drained(attachment: &Attachment) -> bool {
+    attachment.feed.is_none() && attachment.backlog.len == 0 && !attachment.awaits_retained
+}
