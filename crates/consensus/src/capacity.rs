@@ -17,8 +17,16 @@ pub struct Capacity {
     pub backlog_max: Option<u64>,
     /// Bytes that the state may grow before the node has to refuse clients. Memory is short before they are used up.
     pub memory_free: u64,
+    /// The part of these that heavy proposals leave to the others.
+    pub memory_reserve: u64,
     /// A state that was set aside is in memory. A snapshot has to wait for that.
     pub holds_old_state: bool,
+}
+
+impl Capacity {
+    pub(crate) fn memory_for_heavy(&self) -> u64 {
+        self.memory_free.saturating_sub(self.memory_reserve)
+    }
 }
 
 impl Default for Capacity {
@@ -31,6 +39,7 @@ impl Default for Capacity {
             disk_reserve: 0,
             backlog_max: None,
             memory_free: u64::MAX,
+            memory_reserve: 0,
             holds_old_state: false,
         }
     }

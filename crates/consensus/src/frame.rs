@@ -98,7 +98,7 @@ pub(crate) struct Status {
     pub sync_ms: Option<u64>,
     #[serde(deserialize_with = "codec::or_default")]
     pub rack: Option<Rack>,
-    /// See [`crate::Capacity::memory_free`].
+    /// [`crate::Capacity::memory_free`] without the reserve.
     #[serde(deserialize_with = "codec::or_default")]
     pub memory_free: Option<u64>,
     /// It can take some more although it lacks disk or memory.

@@ -422,7 +422,7 @@ impl<M: Machine, T> Group<M, T> {
             regard: None,
             sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
             rack: self.setup.rack,
-            memory_free: Some(self.capacity.memory_free),
+            memory_free: Some(self.capacity.memory_for_heavy()),
             has_reserve: self.has_reserve(),
             has_too_many_blobs: self.has_too_many_blobs(),
         };

@@ -212,7 +212,8 @@ impl Replicated {
         let backlog_max = self.capacity.backlog_max.or(limit.map(|limit| limit * SHORT_QUEUES / 100));
         let free = |limit: u64| (limit * REFUSING_FROM / 100).saturating_sub(replica.sessions().size().image);
         let memory_free = self.settings.memory_max.map_or(u64::MAX, free).min(self.capacity.memory_free);
-        replica.set_capacity(Capacity { backlog_max, memory_free, ..self.capacity });
+        let memory_reserve = self.settings.memory_max.unwrap_or(0) * (REFUSING_FROM - SHORT_FROM) / 200;
+        replica.set_capacity(Capacity { backlog_max, memory_free, memory_reserve, ..self.capacity });
         frames.into_iter().for_each(|(from, frame)| replica.receive(NodeKey::of(from.0), &frame.into(), now));
         self.output = Some(replica.turn(now));
         self.turn_at = replica.wake_at(now).map(|at| at.max(now.at + 1));
@@ -220,6 +221,17 @@ impl Replicated {
         self.owed_micros += items(replica).abs_diff(before) * self.settings.item_micros;
         self.busy_until = now.at + self.owed_micros / 1_000;
         self.owed_micros %= 1_000;
+    }
+
+    /// True while it gets a snapshot.
+    pub fn is_receiving(&self) -> bool {
+        let metrics = self.replica.as_ref().and_then(|it| it.metrics(consensus::Now { at: 0, unix: 0 }));
+        metrics.is_some_and(|metrics| metrics.group.snapshot_bytes.is_some())
+    }
+
+    /// A shortage may be over within a turn.
+    pub fn was_memory_short(&self) -> bool {
+        self.settings.memory_max.is_some_and(|limit| 100 * self.memory_peak >= SHORT_FROM * limit)
     }
 
     pub fn is_memory_short(&self) -> bool {

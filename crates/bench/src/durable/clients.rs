@@ -1,7 +1,7 @@
 //! Steps of clients that several parts need: create sessions, fill their queues, and resume them.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ pub(super) fn publish(
     window: usize,
 ) -> Fallible<()> {
     let mut connection = open(address, &ClientSpec::clean("filler".to_owned()), None)?;
-    let (mut random, mut payload) = (DefaultHasher::new(), vec![0; payload_bytes]);
+    let (mut random, mut payload) = (RandomState::new().build_hasher(), vec![0; payload_bytes]);
     for batch in topics.chunks(window) {
         for (id, topic) in (1..).zip(batch) {
             for part in payload.chunks_mut(8) {

@@ -134,6 +134,8 @@ pub(crate) struct WillCopies {
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub mode: Mode,
+    /// The last change of the mode, or loss of notices.
+    pub disturbed_at: Now,
     /// Of the sessions, and of the copies of wills.
     pub ids: Option<[IdFilter; 2]>,
     /// The batch with the last request for messages of a work queue.

@@ -23,7 +23,7 @@ use crate::routes::shared;
 use crate::subscription::Options;
 
 /// Milliseconds for which a CONNECT may take the session from a connection that it did not know of. After that the other one is
-/// likely the newer.
+/// likely the newer, unless only a disk is slow.
 const RETRY_MS: u64 = 1_000;
 
 impl Client {
@@ -101,7 +101,7 @@ impl Shard {
         Address { shard: self.subscriptions.destination.number(), slot, serial }
     }
 
-    fn attach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(super) fn attach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         if self.outbox.is_full() {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
         }
@@ -163,12 +163,13 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let mut attaching = self.attaching(slot, serial);
-        if let (Answer::AskAgain, Some(Attaching { waiting: Some(_), since, .. })) = (&answer, &attaching)
-            && now.since(*since) < RETRY_MS
+        if let (Answer::AskAgain, Some(&mut Attaching { waiting: Some(_), since, .. })) =
+            (&answer, self.attaching(slot, serial))
+            && (now.since(since) < RETRY_MS || self.is_still_newest(slot, since, now))
         {
             return self.attach(slot, now, fx);
         }
+        let mut attaching = self.attaching(slot, serial);
         if let (Answer::NoSession, Some(Attaching { probe: Probe::Queue, .. })) = (&answer, &attaching) {
             return self.give_up_attaching(slot, Reason::ServerBusy, fx);
         }
@@ -194,6 +195,13 @@ impl Shard {
         };
         *if is_present { &mut self.stats.session_resumed } else { &mut self.stats.session_created } += 1;
         self.welcome(slot, &pending, is_present, now, fx);
+    }
+
+    /// True if this node has been in touch with the others since a CONNECT came. The claim of a newer one would have ended it.
+    pub(super) fn is_still_newest(&self, slot: u32, since: Now, now: Now) -> bool {
+        let limit = self.clients[slot].zone.session_quorum_wait.as_millis() as u64;
+        let is_steady = self.outbox.mode == Mode::Ready && self.outbox.disturbed_at < since;
+        is_steady && self.settings.registry && !self.registry.is_cut() && now.since(since) < limit
     }
 
     /// Returns whether the session existed before.

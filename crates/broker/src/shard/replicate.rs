@@ -38,11 +38,14 @@ impl Shard {
     pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
         for notice in notices.0 {
             match notice {
-                Notice::Mode(mode) => self.outbox.mode = mode,
+                Notice::Mode(mode) => (self.outbox.mode, self.outbox.disturbed_at) = (mode, now),
                 Notice::Scarcity(scarcity) => self.outbox.scarcity = scarcity,
                 Notice::Weights(weights) => self.outbox.weights = weights,
                 Notice::Allowance(allowance) => self.outbox.allowance = allowance,
-                Notice::Reset => self.resync(Vec::new(), now, fx),
+                Notice::Reset => {
+                    self.outbox.disturbed_at = now;
+                    self.resync(Vec::new(), now, fx)
+                }
                 Notice::Resync(held) => self.resync(held, now, fx),
                 Notice::Confirmed(batch) => {
                     self.outbox.confirmed(batch);
@@ -386,9 +389,13 @@ impl Shard {
                 self.log_answered(slot, serial, Answer::NoSession, now, fx)
             }
             (Then::Attach, _) => {
-                // A snapshot has skipped the answer. A second attach would displace the first one, and publish its will.
-                if self.attaching(slot, serial).is_some() {
-                    self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+                // A snapshot has skipped the answer. After a reset, a second attach would publish the will of the first one.
+                match self.attaching(slot, serial).map(|attaching| attaching.since) {
+                    Some(since) if self.is_still_newest(slot, since, now) => {
+                        self.log_answered(slot, serial, Answer::AskAgain, now, fx)
+                    }
+                    Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
+                    None => {}
                 }
             }
             (Then::Publish { ticket, .. }, _) => _ = self.end_hold(ticket, Reason::Success, fx),
@@ -507,6 +514,10 @@ impl Shard {
                 // The connection has not heard of its session, or has given it back.
                 let detach = Change::Detach { sent: u64::MAX, expiry, will: None };
                 self.outbox.request(&request::Request::Session(handle, detach));
+                // Without its will, that attachment can be replaced by a second one.
+                if self.attaching(slot, serial).is_some_and(|attaching| attaching.waiting.is_some()) {
+                    self.attach(slot, now, fx);
+                }
                 continue;
             };
             let received = own.received;

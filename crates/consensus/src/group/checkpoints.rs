@@ -199,7 +199,7 @@ impl<M: Machine, T> Group<M, T> {
         } else if self.may_have_too_many_blobs() {
             all.measured_bytes.is_none() || freed.max(grown) + released > (4 * image).max(unit / 32)
         } else if now.at >= all.quiet.1 + IDLE_MS {
-            freed + released > (4 * image).max(unit / 32)
+            freed + released > image.max(unit / 32)
         } else {
             freed.max(released) > interval.max(all.live_bytes / 4)
         };

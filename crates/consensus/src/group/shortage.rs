@@ -51,10 +51,10 @@ impl<M: Machine, T> Group<M, T> {
         find(self.lacks_memory(), |status| status.lacks_memory).map(Shortage::Memory).or_else(disk)
     }
 
-    /// The least [`Capacity::memory_free`] of all running nodes.
+    /// The least [`Capacity::memory_free`] of all running nodes, without their reserves.
     pub fn memory_free(&self, now: Now) -> u64 {
         let others = self.peers.statuses(now.at).filter_map(|status| status.memory_free);
-        others.fold(self.capacity.memory_free, u64::min)
+        others.fold(self.capacity.memory_for_heavy(), u64::min)
     }
 
     pub(super) fn has_reserve(&self) -> bool {

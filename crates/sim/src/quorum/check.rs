@@ -12,7 +12,7 @@ pub(super) mod refusals;
 pub(super) mod replicas;
 pub(super) mod wills;
 
-use crate::seeds::{QUORUM, QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS};
+use crate::seeds::{QUORUM, QUORUM_PAIRS};
 
 /// A check that finds a fault of today's broker.
 pub struct ExpectedFailure {
@@ -23,14 +23,12 @@ pub struct ExpectedFailure {
 
 /// These checks are off unless a run names them, as `make sim CHECK=NAME` does. To remove a row switches its check on. A test fails when
 /// a fault of this list is gone. `docs/dev/known-issues.md` describes the faults.
-pub const EXPECTED_FAILURES: [ExpectedFailure; 7] = [
+pub const EXPECTED_FAILURES: [ExpectedFailure; 5] = [
     ExpectedFailure { check: presence::NAME, seed: QUORUM + 5 },
     ExpectedFailure { check: expiry::AFTER_MERGE, seed: QUORUM_PAIRS + 5 },
     ExpectedFailure { check: delayed::AFTER_MERGE, seed: QUORUM_PAIRS + 28 },
     ExpectedFailure { check: duplicates::AFTER_GOING_ALONE, seed: QUORUM_PAIRS + 4 },
     ExpectedFailure { check: refusals::BY_SURVIVOR, seed: QUORUM_PAIRS + 16 },
-    ExpectedFailure { check: refusals::FOR_SLOW_DISKS, seed: QUORUM_BURSTS + 12 },
-    ExpectedFailure { check: refusals::FOR_BACKLOG, seed: QUORUM_CROWDS + 1 },
 ];
 
 /// The state of the checks that have any.

@@ -31,7 +31,8 @@ impl Seen {
 
 #[derive(Default)]
 pub(super) struct Troubles {
-    /// A host is down, paused, stopping or changing its cluster, or its disk hangs. That lasts until the group is whole again.
+    /// A host is down, paused, stopping or changing its cluster, or its disk hangs or is too slow to keep up with the Raft log.
+    /// That lasts until the group is whole again.
     pub hosts: Vec<Seen>,
     is_impaired: Vec<bool>,
     /// The network is cut, slow or lossy. That too lasts until the group is whole again.
@@ -42,6 +43,7 @@ pub(super) struct Troubles {
     pub shortage: Seen,
     /// The queues of absent sessions fill the memory of a node.
     pub backlog: Seen,
+    had_backlog: bool,
     /// A node applies a broadcast.
     pub broadcast: Seen,
     pub full_buffer: Seen,
@@ -81,10 +83,13 @@ impl Troubles {
         for (n, host) in world.hosts.iter().enumerate() {
             let is_bad = !world.admits_clients(n)
                 || host.paused_until > now
-                || host.disk.journal.busy_until > now + STUCK_MS;
+                || host.disk.journal.busy_until > now + STUCK_MS
+                || (host.sync_ms.1 >= SLOW_SYNC_MS
+                    && host.replicated().is_some_and(|own| own.is_receiving()));
             self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
             let own = host.replicated();
             let is_short = own.is_some_and(|own| own.is_memory_short());
+            self.had_backlog |= own.is_some_and(|own| own.was_memory_short());
             let is_old = host
                 .replication
                 .iter()
@@ -102,7 +107,7 @@ impl Troubles {
     }
 
     pub fn was_short(&self) -> bool {
-        self.shortage.since(0) || self.backlog.since(0)
+        self.shortage.since(0) || self.had_backlog
     }
 
     /// True if a node may have lacked a quorum, or the space for a request, since that time.

@@ -11,11 +11,11 @@ use crate::violation::{Verdict, require};
 const NAME: &str = "refusals";
 /// The other one of two nodes is away.
 pub const BY_SURVIVOR: &str = "refusals-by-survivor";
-pub const FOR_SLOW_DISKS: &str = "refusals-for-slow-disks";
+const FOR_SLOW_DISKS: &str = "refusals-for-slow-disks";
 /// The node applies a message to many sessions.
 const FOR_BROADCAST: &str = "refusals-for-broadcast";
 /// The queues of other clients fill the memory.
-pub const FOR_BACKLOG: &str = "refusals-for-backlog";
+const FOR_BACKLOG: &str = "refusals-for-backlog";
 
 /// A refused request, or a connection that a node has ended.
 #[derive(Debug)]
