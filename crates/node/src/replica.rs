@@ -33,8 +33,8 @@ use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// See [`Setup::log_bytes`].
 const LOG_BYTES: u64 = 32 << 20;
-/// Queues that share their memory may count as so many times the memory of the node. Each checkpoint has them in full.
-const BACKLOG_PER_MEMORY: u64 = 4;
+/// Queues that share their memory may count as so many times the free memory. A checkpoint needs about a tenth of what they count.
+const BACKLOG_PER_FREE: u64 = 6;
 /// See [`Capacity::memory_reserve`]: half of the way from a shortage to the refusal of all messages.
 const RESERVE_PERCENT: u64 = 5;
 
@@ -218,12 +218,11 @@ impl Host {
     pub fn look_around(&mut self, memory: &Gauge) {
         let Some((replica, _)) = &mut self.running else { return };
         let (disk, short) = (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
-        let limit = memory.limit();
         replica.set_capacity(Capacity {
-            backlog_max: short.or(limit.map(|bytes| bytes.saturating_mul(BACKLOG_PER_MEMORY))),
+            backlog_max: short.or(Some(memory.free().saturating_mul(BACKLOG_PER_FREE))),
             holds_old_state: self.holds_old_state,
             memory_free: memory.free(),
-            memory_reserve: limit.unwrap_or(0) / 100 * RESERVE_PERCENT,
+            memory_reserve: memory.limit().unwrap_or(0) / 100 * RESERVE_PERCENT,
             is_writable: disk.error.is_none(),
             ..disk.capacity
         });

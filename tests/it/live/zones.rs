@@ -86,17 +86,17 @@ fn a_queue_above_a_lowered_limit_keeps_its_size_and_reports_each_drop() {
 }
 
 #[test]
-fn a_replicated_session_takes_a_queue_limit_when_its_client_connects() {
+fn a_replicated_session_takes_a_queue_limit_unless_its_client_is_connected() {
     let node = started("");
     leave(&node, "absent", "t");
     let mut connected = node.connect("connected").expiry(600).open();
     connected.subscribe("t", 1);
     reload(&node, "zone.external.max_mqueue_len = 2\nzone.external.max_subscriptions = 1");
     assert_eq!(connected.subscribe_code("u", 0, vec![]), 0x97);
+    until("the absent session has the limit", || shown(&node, "absent", "max_mqueue") == 2);
     node.client("source").publish_burst("t", 1..=60);
     gets(&mut connected, 1..=60);
-    gets(&mut node.connect("absent").expiry(600).open(), 1..=60);
-    assert_eq!(shown(&node, "absent", "max_mqueue"), 2);
+    gets(&mut node.connect("absent").expiry(600).open(), 59..=60);
 }
 
 #[test]

@@ -32,12 +32,18 @@ fn a_selection_of_absent_sessions_ends_after_a_dry_run() {
             r#"{"dry_run":false}"#,
         );
         assert!(typo.json()["message"].as_str().unwrap().contains("unknown filter clientd"));
+        for (query, body) in [("?_like_clientid=", "{}"), ("?_limit=1", "{}"), ("", r#"{"clientid":"x"}"#)] {
+            let answer =
+                send(&nodes[0], API, "admin:public", &format!("POST /api/v4/sessions/end{query}"), body);
+            assert_ne!(answer.json()["code"], 0, "{query} {body}");
+        }
         let end = |yes: &[&str]| nodes[0].ctl(&[&["sessions", "end", "--clientid", "app-"], yes].concat());
         until("the dry run counts them", || end(&[]).ok().contains("would delete 2 sessions with 5 queued"));
         assert_eq!(listed(&nodes[0], &[]).len(), 3);
         end(&["--yes"]).has("Deleted 2 sessions with 5 queued messages").has("app-idle").ok();
         assert_eq!(listed(&nodes[0], &[]), ["device"]);
         online.ping();
+        nodes[1].logs("an operator has deleted absent sessions");
         assert!(!device(&nodes[1], "app-full").present);
         assert_eq!(resumed(&nodes[1], "device").message().text(), "4");
     }
@@ -56,7 +62,7 @@ fn a_lowered_limit_and_expiry_reach_absent_sessions_at_once_and_after_a_restart(
             node.json(&["clients", "show", "own-expiry"])["max_mqueue"] == 2
         });
         publish(node, 1..=5);
-        node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).ok();
+        node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).has("end at once").ok();
         until("one session ends", || listed(node, &[]) == ["own-expiry"]);
         node.ctl(&["conf", "unset", "zone.external.session_expiry_interval"]).ok();
 

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use node::Node;
 use node::shard::message::{ClientCommand, ShardHandle};
+use platform::log::NOTICE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::clients::filter::{ClientFilter, FILTERS};
-use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table, silent};
+use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table, silent};
 use crate::state::Admin;
 
 const EXAMPLES_MAX: usize = 10;
@@ -58,8 +59,7 @@ impl Ended {
 }
 
 async fn end(admin: &Admin, request: Request) -> Result<Answer> {
-    // A mistyped filter must not select all sessions.
-    request.check_filters(&FILTERS)?;
+    check_selection(&request)?;
     let dry_run = request.body::<EndBody>()?.dry_run != Some(false);
     let query = EndAbsent(ClientFilter::of(&request)?.unwrap_or_default(), dry_run);
     let mut all = Ended { dry_run, ..Ended::default() };
@@ -70,6 +70,30 @@ async fn end(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&all)
 }
 
+/// A mistake must not select more sessions than the caller has meant.
+fn check_selection(request: &Request) -> Result<()> {
+    request.check_filters(&FILTERS)?;
+    let refuse = |text: String| Err(Refusal::bad_parameter(text));
+    if let Some(name) =
+        ["_page", "_limit", "_sort", "_order"].into_iter().find(|name| request.query(name).is_some())
+    {
+        return refuse(format!("{name} selects nothing here: all sessions that match the filters would end"));
+    }
+    if let Some(name) = FILTERS.into_iter().find(|name| request.query(name) == Some("")) {
+        return refuse(format!("the filter {name} is empty"));
+    }
+    let fields = request.body::<BTreeMap<String, serde_json::Value>>()?;
+    let is_filter = |(name, value): &(&String, &serde_json::Value)| {
+        request.query(name).is_some_and(|text| *value == text)
+    };
+    match fields.iter().find(|field| field.0 != "dry_run" && !is_filter(field)) {
+        Some((name, _)) => {
+            refuse(format!("the body has only dry_run; filters such as {name} belong into the query"))
+        }
+        None => Ok(()),
+    }
+}
+
 async fn end_local(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
     let (filter, mut all) = (Arc::new(filter), Ended::default());
     for shard in &node.shards {
@@ -77,6 +101,10 @@ async fn end_local(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
             all.unfinished.push(node.name.clone());
             break;
         }
+    }
+    if !dry_run {
+        let (sessions, messages) = (all.sessions, all.messages);
+        tracing::warn!(target: NOTICE, sessions, messages, examples = ?all.examples, "an operator has deleted absent sessions");
     }
     all
 }

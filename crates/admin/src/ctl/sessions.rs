@@ -44,6 +44,9 @@ fn list(call: &mut Call<'_>) -> Outcome {
         Some(_) => return Err(options::invalid("--sort is messages, bytes or absence")),
     };
     let limit = number("--limit", given["limit"].as_str().unwrap_or(LISTED))?;
+    if limit == 0 {
+        return Err(options::invalid("--limit is at least 1"));
+    }
     let path = format!("/api/v4/clients?{}&_sort={order}&_limit={limit}", filters(&given)?);
     let (clients, silent) = call.api.get_of_cluster::<Client>(&path)?;
     call.api.silent.extend(silent);

@@ -67,6 +67,18 @@ impl Report {
                     .insert(format!("{} can still log in until you delete that built-in user", user.name));
             }
         }
+        for (name, zone) in &after.zones {
+            if before
+                .zones
+                .get(name)
+                .is_some_and(|old| old.session_expiry_interval > zone.session_expiry_interval)
+            {
+                let secs = zone.session_expiry_interval.as_secs();
+                warnings.insert(format!(
+                    "sessions of MQTT 3.1.1 and of gateways in zone {name} end at once, with their queues, if they are absent for over {secs}s"
+                ));
+            }
+        }
         let row = |Difference { key, old, new, consequence }| {
             let (effect, by) = match consequence {
                 Consequence::Live => (SettingEffect::Live, None),

@@ -17,7 +17,7 @@ const ITEM_BYTES_MAX: usize = 80;
 /// One message in so many begins a block in each backlog. So their later blocks are equal, whatever they had before.
 const BOUNDARY_ODDS: u64 = 128;
 /// A shared block of this size is not copied for a further item.
-const COPIED_BYTES_MAX: usize = 1 << 10;
+const COPIED_BYTES_MAX: usize = 2 << 10;
 const POOL_BLOCKS_MAX: usize = 16_384;
 
 /// The first byte of an item has the QoS of its message, and these flags.
@@ -112,7 +112,7 @@ impl Block {
     }
 }
 
-/// Recent blocks by a hash of their bytes. With it, a burst of broadcasts takes about 2 bytes for each message and queue (ADR 0060).
+/// Recent blocks by a hash of their bytes. With it, a burst of broadcasts takes under 2 bytes for each message and queue (ADR 0060).
 #[derive(Default)]
 pub(super) struct BlockPool(HashMap<u64, Weak<Vec<u8>>, FixedState>);
 

@@ -10,6 +10,7 @@ use super::Replica;
 use super::replica::Tag;
 use super::request::{Change, Facts, Request, Subscription};
 use super::session::{Presence, Session};
+use super::sessions::Sessions;
 use crate::groups::shared_key;
 use crate::linked::{FilterPage, PAGE_FILTERS, is_link};
 use crate::routes::shared;
@@ -24,6 +25,8 @@ struct Listed<'a> {
     session: &'a Session,
     facts: Facts<'a>,
     disconnected_at: u64,
+    /// The messages and bytes that wait for its groups. A group without a connection has them listed with its first member.
+    of_groups: (u64, u64),
 }
 
 impl<'a> Listed<'a> {
@@ -32,7 +35,7 @@ impl<'a> Listed<'a> {
     }
 
     fn facts(&self) -> ClientFacts<'a> {
-        let Listed { session, facts, disconnected_at } = self;
+        let Listed { session, facts, disconnected_at, of_groups } = self;
         let queue = session.queue();
         ClientFacts {
             identity: ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer },
@@ -44,8 +47,8 @@ impl<'a> Listed<'a> {
             connected_at: facts.connected_at,
             disconnected_at: Some(*disconnected_at),
             subscriptions: session.subscriptions.len(),
-            mqueue_len: queue.backlog.len as usize,
-            mqueue_bytes: queue.backlog.bytes,
+            mqueue_len: (queue.backlog.len + of_groups.0) as usize,
+            mqueue_bytes: queue.backlog.bytes + of_groups.1,
             mqueue_dropped: session.dropped.into(),
         }
     }
@@ -72,7 +75,14 @@ impl Replica {
     fn listed_at(&self, slot: u32) -> Option<Listed<'_>> {
         let session = self.sessions().table.pages.get(slot).filter(|session| self.lists(session.node))?;
         let Presence::Detached { unix, .. } = session.presence else { return None };
-        Some(Listed { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix })
+        let Sessions { filters, work_queues, .. } = self.sessions();
+        let is_first = |key: &str| filters.groups.get(key).is_some_and(|all| all.nth(0).is_session(slot));
+        let queues = session
+            .subscriptions
+            .iter()
+            .filter_map(|s| work_queues.get(&s.filter).filter(|_| is_first(&s.filter)));
+        let of_groups = queues.fold((0, 0), |(len, bytes), queue| (len + queue.len(), bytes + queue.bytes()));
+        Some(Listed { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix, of_groups })
     }
 
     fn listed(&self, id: &str) -> Option<Listed<'_>> {
@@ -132,7 +142,7 @@ impl Replica {
     pub fn client(&self, id: &str) -> Option<ClientInfo> {
         let listed = self.listed(id)?;
         let ClientFacts { protocol, mqueue_len, mqueue_bytes, mqueue_dropped, .. } = listed.facts();
-        let Listed { session, facts, disconnected_at } = listed;
+        let Listed { session, facts, disconnected_at, .. } = listed;
         Some(ClientInfo {
             client_id: id.to_owned(),
             username: facts.username.map(str::to_owned),

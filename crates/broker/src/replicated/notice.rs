@@ -77,8 +77,8 @@ pub(crate) enum Notice {
         index: u64,
         shards: u16,
     },
-    /// All requests that any shard of the cluster had made before the flush of this round are applied.
-    Flushed(u64),
+    /// All requests that any shard of the cluster had made before the flush of this round are applied. These groups have a work queue.
+    Flushed(u64, BTreeSet<Arc<str>>),
     /// The Raft log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
     RenewWills,
     /// The Raft log has published the will of the connection with this client id and stamp.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -15,6 +15,9 @@ use crate::shrink::remove_and_shrink;
 const PAGE_SLOTS: usize = 30;
 const _: () = assert!(16 + size_of::<[Option<Session>; PAGE_SLOTS]>() <= 5 << 10);
 
+/// Stands in for all pages without a session.
+static EMPTY_PAGE: LazyLock<Arc<[Option<Session>; PAGE_SLOTS]>> = LazyLock::new(Arc::default);
+
 #[derive(Clone, Default)]
 pub(super) struct Pages(Vec<Arc<[Option<Session>; PAGE_SLOTS]>>);
 
@@ -26,6 +29,15 @@ impl Pages {
     /// No session has this slot or a higher one.
     pub fn end(&self) -> u32 {
         (self.0.len() * PAGE_SLOTS) as u32
+    }
+
+    /// A copy that is read in order lets go of the page of the `last` slot, if the `next` one is on a later page. So it keeps no
+    /// memory that the sessions have freed meanwhile.
+    pub fn release(&mut self, last: u32, next: u32) {
+        let (last, next) = (last as usize / PAGE_SLOTS, next as usize / PAGE_SLOTS);
+        if last < next {
+            self.0[last] = EMPTY_PAGE.clone();
+        }
     }
 
     fn entry(&mut self, slot: u32) -> &mut Option<Session> {
@@ -44,8 +56,6 @@ pub(super) struct SessionTable {
     /// The free slots below `used`.
     free: BTreeSet<u32>,
     used: u32,
-    /// Stands in for all pages whose sessions have ended.
-    empty_page: Arc<[Option<Session>; PAGE_SLOTS]>,
 }
 
 impl Index<u32> for SessionTable {
@@ -64,15 +74,8 @@ impl IndexMut<u32> for SessionTable {
 
 impl SessionTable {
     pub fn new(seed: u64) -> SessionTable {
-        let (pages, ids, free, empty_page) = Default::default();
-        SessionTable {
-            pages,
-            ids,
-            known: IdFilterWriter::new(FixedState::with_seed(seed), 0),
-            free,
-            used: 0,
-            empty_page,
-        }
+        let (pages, ids, free) = Default::default();
+        SessionTable { pages, ids, known: IdFilterWriter::new(FixedState::with_seed(seed), 0), free, used: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -108,7 +111,7 @@ impl SessionTable {
         remove_and_shrink(&mut self.ids, hash, |(other, _)| *other == slot, |(_, hash)| widen(*hash));
         let page = &mut self.pages.0[slot as usize / PAGE_SLOTS];
         if page.iter().all(Option::is_none) {
-            *page = Arc::clone(&self.empty_page);
+            *page = EMPTY_PAGE.clone();
         }
         self.free.insert(slot);
         session

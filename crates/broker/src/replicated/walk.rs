@@ -78,7 +78,11 @@ impl Walk {
     pub fn step(&mut self) -> Option<Step<'_>> {
         let skipped = self.done.take();
         if skipped.is_none() {
-            self.owner = Some(Owner::after(self.owner.as_ref(), &self.pages, &self.groups)?);
+            let next = Owner::after(self.owner.as_ref(), &self.pages, &self.groups)?;
+            if let (Some(Owner::Session(last)), Owner::Session(next)) = (&self.owner, &next) {
+                self.pages.release(*last, *next);
+            }
+            self.owner = Some(next);
         }
         let owner = self.owner.as_ref()?;
         let ((_, queue), session) =

@@ -110,7 +110,7 @@ impl Shard {
                     let shard = self.subscriptions.destination.number();
                     self.outbox.extension(&Extension::Flushed { index, shard, shards });
                 }
-                Notice::Flushed(round) => self.flushed(round, now, fx),
+                Notice::Flushed(round, queued) => self.flushed(round, &queued, now, fx),
                 Notice::Ids(ids) => self.outbox.ids = ids,
             }
         }

@@ -10,6 +10,9 @@
 //!
 //! A connection that ends before the last step leaves its session complete in the Raft log.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use config::SessionDurability;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
@@ -23,7 +26,7 @@ use crate::replicated::item::Item;
 use crate::replicated::outbox::Attachment;
 use crate::replicated::request::Extension;
 use crate::replicated::switch_back::{Step, Switched};
-use crate::subscription::Options;
+use crate::subscription::{Options, Subscription};
 
 /// The clients of one round, and the slots in which they are searched.
 const CLIENTS_MAX: usize = 1_000;
@@ -51,7 +54,8 @@ impl Shard {
                 self.outbox.extension(&flush);
             }
             Step::Flushing => {
-                self.keep_switching(|_| false, fx);
+                let slots = std::mem::take(&mut self.outbox.switch_back.slots);
+                slots.into_iter().for_each(|slot| self.stay_replicated(slot, fx));
                 self.outbox.switch_back.step = Step::Idle;
             }
             Step::Drained => self.finish_switch_back(now, fx),
@@ -94,29 +98,38 @@ impl Shard {
         state.due_at = now.plus(SETTLE_MS);
     }
 
-    pub(super) fn flushed(&mut self, round: u64, now: Now, fx: &mut impl Effects) {
-        if (self.outbox.switch_back.round, self.outbox.switch_back.step) == (round, Step::Flushing) {
-            self.keep_switching(
-                |own| is_drained(own) && own.switch.as_ref().is_some_and(|it| !it.is_incomplete),
-                fx,
-            );
-            self.await_live_copies(Step::Draining, now, fx);
+    /// A member stays replicated until its groups are drained too, as the Raft log keeps no queue for members in memory alone.
+    pub(super) fn flushed(
+        &mut self,
+        round: u64,
+        queued_groups: &BTreeSet<Arc<str>>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if (self.outbox.switch_back.round, self.outbox.switch_back.step) != (round, Step::Flushing) {
+            return;
         }
+        for slot in self.outbox.switch_back.slots.clone() {
+            let is_ready = |own: &mut Attachment| {
+                is_drained(own) && own.switch.as_ref().is_some_and(|it| !it.is_incomplete)
+            };
+            let has_queue = |own: &Subscription| {
+                own.group().is_some() && queued_groups.contains(&*self.subscriptions.text(*own))
+            };
+            if !self.outbox.attachment(slot).is_some_and(is_ready)
+                || self.clients[slot].subscriptions().iter().any(has_queue)
+            {
+                self.stay_replicated(slot, fx);
+            }
+        }
+        self.await_live_copies(Step::Draining, now, fx);
     }
 
-    /// The other clients of the round stay replicated for now.
-    fn keep_switching(&mut self, stays: impl Fn(&Attachment) -> bool, fx: &mut impl Effects) {
-        for slot in self.outbox.switch_back.slots.clone() {
-            if self
-                .outbox
-                .attachment(slot)
-                .filter(|own| !stays(own))
-                .and_then(|own| own.switch.take())
-                .is_some()
-            {
-                // Retained messages have waited.
-                self.pump(slot, fx);
-            }
+    /// Takes a client out of the round.
+    fn stay_replicated(&mut self, slot: u32, fx: &mut impl Effects) {
+        if self.outbox.attachment(slot).and_then(|own| own.switch.take()).is_some() {
+            // Retained messages have waited.
+            self.pump(slot, fx);
         }
     }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::harness::{Random, fuzz};
 use crate::ports::Ports;
 
-/// Limit for an answer. The list of all paths is the longest.
+/// Limit for an answer.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 /// The same for a page of a list, such as the audit, which grows with the requests.
 const PAGE_BYTES_MAX: usize = 16 << 20;
@@ -136,7 +136,8 @@ fn the_control_socket_survives_any_bytes() {
         }
         let got = answer(data_dir, bytes);
         let is_page = || {
-            [r#""hasnext":true"#, r#""hasnext":false"#]
+            // The OpenAPI document grows with the API, and is the same for each request.
+            [r#""hasnext":true"#, r#""hasnext":false"#, r#""openapi":"3."#]
                 .iter()
                 .any(|meta| String::from_utf8_lossy(&got).contains(meta))
         };

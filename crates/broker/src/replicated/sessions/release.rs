@@ -40,7 +40,7 @@ impl Sessions {
             members.clone().all(|node| flush.awaited.get(&node).is_some_and(BTreeSet::is_empty))
         };
         for (shard, flush) in self.flushes.extract_if(.., is_over).collect::<Vec<_>>() {
-            self.tell(shard, Notice::Flushed(flush.round));
+            self.tell(shard, Notice::Flushed(flush.round, self.work_queues.keys().cloned().collect()));
         }
     }
 

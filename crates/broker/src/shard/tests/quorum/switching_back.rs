@@ -92,3 +92,22 @@ fn a_subscription_during_the_switch_gets_its_retained_messages() {
         assert!(client.message_within(500).is_none());
     }
 }
+
+#[test]
+fn a_member_stays_replicated_while_its_group_has_a_queue() {
+    let nodes = quorum(3);
+    absent(&nodes[0], "device", "$share/g/t", 1);
+    publish(&nodes[0], 1..=500);
+    assert_eq!(nodes[0].show("device").unwrap().mqueue_len, 500);
+    (0..3).for_each(|number| switch(&nodes, number));
+    let stalled = resumed(&nodes[0], "device");
+    nodes.wait(3_000);
+    assert_eq!(nodes[0].replica().sessions, 1);
+    nodes[0].kill();
+    drop(stalled);
+    nodes.wait(20_000);
+    let mut client = resumed(&nodes[1], "device");
+    gets_each_once(&mut client, 1..=500);
+    nodes[0].start();
+    nodes.until("the session is in memory", || nodes[1].replica().sessions == 0);
+}
