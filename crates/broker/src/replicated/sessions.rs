@@ -10,7 +10,7 @@ mod limits;
 mod messages;
 mod presence;
 mod queues;
-pub(super) mod release;
+mod release;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -21,6 +21,7 @@ use std::iter::{from_fn, once};
 use std::sync::Arc;
 
 use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
+use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
@@ -31,14 +32,13 @@ use super::queue::PACKET_IDS;
 use super::request::{Change, Extension, Handle, Request, Subscription};
 use super::run::Requests;
 use super::session::{Parting, Presence, Session};
+use super::switch_back::Flush;
 use super::table::SessionTable;
 use super::walk::{Owner, WorkQueues};
-use crate::Cause;
 use crate::routes::shared;
 use crate::subscription::Target;
-use messages::DueWill;
+use crate::{Cause, OwnedProfile};
 use queues::{Fill, Loans};
-use release::Flush;
 
 /// See `versions.rs`.
 const RULES_3: u8 = 3;
@@ -81,6 +81,14 @@ struct FanOut {
     /// The next chunk and target.
     chunk: usize,
     target: usize,
+}
+
+/// A will on its way into the queues.
+struct DueWill {
+    message: Message,
+    address: u64,
+    owner: Option<OwnedProfile>,
+    fan_out: Option<FanOut>,
 }
 
 /// All replicated sessions of a cluster.

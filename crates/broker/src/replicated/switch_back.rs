@@ -1,9 +1,9 @@
 //! The state of a shard whose replicated sessions go back into memory. `shard/switch_back.rs` has the steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use consensus::Blob;
+use consensus::{Blob, NodeKey};
 use mqtt::Now;
 
 use crate::mailbox::QueuedMessage;
@@ -37,6 +37,14 @@ pub(crate) enum Step {
     Drained,
 }
 
+/// A shard waits until all shards of the cluster have made a request behind an entry. Only its replica knows of that.
+pub(super) struct Flush {
+    pub round: u64,
+    pub index: u64,
+    /// The shards of each node that have not made one yet.
+    pub awaited: BTreeMap<NodeKey, BTreeSet<u16>>,
+}
+
 /// A session that is in memory, and still in the Raft log: see [`super::request::Extension::Release`].
 pub(crate) struct Switched {
     pub id: Arc<str>,
@@ -47,7 +55,7 @@ pub(crate) struct Switched {
 /// The messages of plain subscriptions that one client has got on both ways.
 #[derive(Default)]
 pub(crate) struct Overlap {
-    /// Those of the Raft log: the number of each checksum.
+    /// The number of messages from the Raft log, by their checksums.
     logged: BTreeMap<u64, u32>,
     live: Vec<QueuedMessage>,
     /// A live copy had no capacity.

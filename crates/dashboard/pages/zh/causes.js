@@ -341,6 +341,8 @@ export const causes = {
   "this unloads {name}, as plugins.enabled does not list it": "此更改会卸载 {name}，因为 plugins.enabled 未列出它",
   "{key}: the zone {zone} has no settings of its own": "{key}：Zone {zone} 没有自己的配置",
   "{name} can still log in until you delete that built-in user": "在删除该内置用户之前，{name} 仍可登录",
+  "sessions of MQTT 3.1.1 and of gateways in zone {name} end at once, with their queues, if they are absent for over {secs}s":
+    "Zone {name} 中离线超过 {secs} 秒的 MQTT 3.1.1 会话和网关会话将立即终止，其队列也会丢失",
   "{key} has a name that is none of {names}": "{key} 含有未知名称，可用的有：{names}",
   "auth.jwt.secret is the shipped one: everybody can sign tokens with it": "auth.jwt.secret 仍是出厂值：任何人都能用它签发令牌",
   "the value has asterisks in place of its secret": "该值中的机密被星号代替",

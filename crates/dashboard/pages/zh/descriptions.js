@@ -141,8 +141,8 @@ export const descriptions = {
   "Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.":
     "一个客户端等待 PUBREL 的 QoS 2 消息上限；0 表示不限。",
   "Time after which a QoS 2 message no longer waits for its PUBREL.": "QoS 2 消息等待 PUBREL 的时限。",
-  "Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection.":
-    "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。",
+  "Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also holds for absent clients.":
+    "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。新值对离线的客户端同样生效。",
   "Maximum number of messages in the queue of an absent or slow client; 0 is no limit.":
     "离线或慢速客户端的队列长度上限；0 表示不限。",
   "Maximum size of the messages in that queue; 0 is no limit.": "该队列中消息的总大小上限；0 表示不限。",
@@ -763,8 +763,8 @@ export const descriptions = {
   "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency.":
     "按顺序列出所有运行中节点的认证和 ACL 数据源，及其状态、结果和延迟。",
   "Returns the meaning of each metric, by its name.": "按名称返回每个指标的含义。",
-  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc.":
-    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、mqueue_len、mqueue_dropped）。_sort 指定排序字段，_order 为 asc 或 desc。",
+  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, disconnected_at, mqueue_len, mqueue_bytes, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc.":
+    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、disconnected_at、mqueue_len、mqueue_bytes、mqueue_dropped）。_sort 指定排序字段，_order 为 asc 或 desc。",
   "Finds a client on any node.": "在所有节点上查找客户端。",
   "Lists the clients of one user name.": "列出某用户名的客户端。",
   "Lists the clients of one node, with the same filters.": "列出指定节点的客户端，过滤条件相同。",
@@ -940,6 +940,10 @@ export const descriptions = {
   "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked.":
     "列出运行中和已停止的集群成员及其问题。带 `?problems=false` 时不询问其他节点。",
   "Joins the cluster of another node. Fields: node, dry_run.": "加入另一节点的集群。字段：node、dry_run。",
+  "Deletes the sessions without a connection that match the filters of the list of clients. It only counts them unless the field dry_run is false.":
+    "删除没有连接且符合客户端列表过滤条件的会话。除非字段 dry_run 为 false，否则只统计数量。",
+  "Does the same on one node.": "同上，仅限一个节点。",
+  "Returns how much a joining node has received so far.": "返回正在加入的节点目前已接收的数据量。",
   "Leaves the cluster.": "离开集群。",
   "Removes another member permanently. Fields: node.": "永久移除另一成员。字段：node。",
   "Merges the sides of a partition if autoheal is off.": "autoheal 关闭时合并网络分区。",

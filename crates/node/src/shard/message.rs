@@ -113,7 +113,7 @@ pub enum ShardMessage {
     /// For the replica of the sessions, which shard 0 drives.
     Replica(ReplicaMessage),
     /// That replica has taken a turn on its own thread.
-    ReplicaBack(Box<(Box<crate::replica::Host>, broker::replicated::Output)>),
+    ReplicaTurnEnded,
     /// From that replica.
     Notices(broker::replicated::Notices),
     /// The answer of a login check that took time.

@@ -377,7 +377,7 @@ impl Worker {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
             }
             ShardMessage::Replica(message) => self.tell_replica(message, now),
-            ShardMessage::ReplicaBack(back) => self.take_replica_back(back.0, back.1, now),
+            ShardMessage::ReplicaTurnEnded => self.take_replica_back(now),
             ShardMessage::Notices(notices) => self.receive_notices(notices, now),
             ShardMessage::RoutesIn(REPLICA_ROUTES) => {
                 self.replica_mut().map_or((), |replica| replica.routes_in())

@@ -8,7 +8,7 @@ use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef};
 use smallvec::SmallVec;
 
-use super::{FanOut, Sessions};
+use super::{DueWill, FanOut, Sessions};
 use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
 use crate::replicated::item::{Arrival, Item, Stored};
@@ -27,14 +27,6 @@ const RUN_MAX: usize = 64;
 const SHARING_TARGETS_MIN: usize = 64;
 /// With rules 3, a will for more subscriptions is published behind its request, in slices.
 const WILL_TARGETS_MAX: usize = 1_024;
-
-/// A will on its way into the queues.
-pub(super) struct DueWill {
-    message: Message,
-    address: u64,
-    owner: Option<OwnedProfile>,
-    fan_out: Option<FanOut>,
-}
 
 /// Messages that differ only in their payloads, with the parts of one.
 #[derive(Clone, Copy)]

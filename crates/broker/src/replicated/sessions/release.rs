@@ -8,14 +8,7 @@ use super::Sessions;
 use crate::groups::tag_of;
 use crate::replicated::notice::Notice;
 use crate::replicated::session::{Parting, Presence};
-
-/// A shard of this node waits until all shards of the cluster have made a request behind an entry. It is no part of the replicated state.
-pub(in crate::replicated) struct Flush {
-    round: u64,
-    index: u64,
-    /// The shards of each node that have not made one yet.
-    awaited: BTreeMap<NodeKey, BTreeSet<u16>>,
-}
+use crate::replicated::switch_back::Flush;
 
 impl Sessions {
     pub(super) fn begin_flush(&mut self, from: NodeKey, shard: u16, round: u64) {

@@ -4,7 +4,6 @@ use auth::Kind;
 use broker::ConnId;
 use broker::replicated::Replica;
 use mqtt::{Message, Now};
-use platform::allocator::release_free_memory;
 use tokio::sync::oneshot;
 
 use super::Worker;
@@ -116,10 +115,7 @@ impl Worker {
             ShardCommand::Barrier(reply) => answer(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::Shrink(pools) => self.shrink(pools, now),
-            ShardCommand::ReleaseMemory => {
-                self.lending.release_memory();
-                release_free_memory();
-            }
+            ShardCommand::ReleaseMemory => self.release_memory(),
         }
     }
 

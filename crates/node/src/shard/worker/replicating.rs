@@ -172,7 +172,10 @@ impl Worker {
         }
     }
 
-    pub(super) fn take_replica_back(&mut self, host: Box<Host>, output: Output, now: Now) {
+    pub(super) fn take_replica_back(&mut self, now: Now) {
+        let Some((host, output)) = self.lending.thread.as_ref().and_then(ReplicaThread::give_back) else {
+            return;
+        };
         self.host = Some(host);
         let waiting = self.lending.waiting.take();
         self.end_replica_turn(output, now);

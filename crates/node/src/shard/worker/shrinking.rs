@@ -8,6 +8,11 @@ use super::Worker;
 use crate::shard::message::Pools;
 
 impl Worker {
+    pub(super) fn release_memory(&self) {
+        self.lending.release_memory();
+        release_free_memory();
+    }
+
     pub(super) fn shrink(&mut self, pools: Pools, now: Now) {
         self.shard.shrink();
         if let Some(replica) = self.replica_mut() {
@@ -23,8 +28,7 @@ impl Worker {
         if pools == Pools::Free {
             self.received_frames = Default::default();
         }
-        self.lending.release_memory();
-        release_free_memory();
+        self.release_memory();
         if pools == Pools::Free {
             release_gaps();
         }
