@@ -7,18 +7,18 @@ use std::thread;
 
 use sim::quorum::check::EXPECTED_FAILURES;
 
-const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--check NAME]...
-  --seed N       the first seed; without it, seeds of each kind of run
+const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N] [--check NAME]...
+  --seed N       the first seed; without it, seeds of each kind of run. `small` is the first of those with one, two and three nodes
   --seeds COUNT  how many (1 with --seed, else 200)
   --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
+  --failures N   a range of seeds ends after so many failures (10)
   --check NAME   switches on a check that is expected to fail, or `all` of them:";
-/// A range of seeds ends after so many failures.
-const FAILURES_MAX: u64 = 10;
 
 struct Options {
     seed: Option<u64>,
     seeds: Option<u64>,
     chaos: u64,
+    failures_max: u64,
     checks: Vec<&'static str>,
 }
 
@@ -40,13 +40,16 @@ fn main() -> ExitCode {
 }
 
 fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
-    let mut options = Options { seed: None, seeds: None, chaos: sim::CHAOS, checks: Vec::new() };
+    let mut options =
+        Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10, checks: Vec::new() };
     while let Some(name) = args.next() {
         let value = args.next()?;
         match name.as_str() {
+            "--seed" if value == "small" => options.seed = Some(sim::QUORUM_SMALL),
             "--seed" => options.seed = Some(value.parse().ok()?),
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
+            "--failures" => options.failures_max = value.parse().ok()?,
             "--check" => {
                 let names = EXPECTED_FAILURES.iter().map(|expected| expected.check);
                 let named: Vec<_> = names.filter(|check| value == "all" || value == *check).collect();
@@ -95,7 +98,7 @@ fn run_all(seeds: Range<u64>, options: &Options) -> u64 {
                     *failed += 1;
                 }
             }
-            if *failed == FAILURES_MAX {
+            if *failed == options.failures_max {
                 left.end = left.start;
             }
             if *seeds % 1_000 == 0 || first + *seeds == left.end {

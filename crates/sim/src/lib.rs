@@ -40,7 +40,7 @@ pub use failure::Failure;
 use oracle::Counts;
 pub use seeds::{
     DELIVERY, EVACUATIONS, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS,
-    QUORUM_STORIES, STORED, WITH_SINK,
+    QUORUM_SMALL, QUORUM_STORIES, STORED, WITH_SINK,
 };
 use world::{Event, World};
 

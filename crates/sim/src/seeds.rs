@@ -18,6 +18,8 @@ pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
 pub const QUORUM_PAIRS: u64 = QUORUM + (1 << 28);
 /// First seed of those runs of [`quorum`] with broadcasts to many absent sessions, and a limit of the memory.
 pub const QUORUM_CROWDS: u64 = QUORUM + (1 << 29);
+/// First seed of those runs of [`quorum`] that take turns with one node, two that may go on alone, and three. They have no crowd.
+pub const QUORUM_SMALL: u64 = QUORUM + (1 << 30);
 /// Added to any seed of [`quorum`], it gives a run of that kind with a sink and `at_least_once`.
 pub const WITH_SINK: u64 = 1 << 32;
 /// First seed of the runs of [`delivery`].

@@ -111,6 +111,14 @@ fn two_nodes_that_go_on_alone_lose_nothing_when_they_merge() {
 }
 
 #[test]
+fn small_clusters_take_turns_with_one_two_and_three_nodes() {
+    let all = quorum_runs(QUORUM_SMALL, 18, CHAOS);
+    let has_gone_alone = |first| all.iter().skip(first).step_by(3).any(|counts| counts.alone > 0);
+    assert_eq!([0, 1, 2].map(has_gone_alone), [false, true, false]);
+    assert!(all.iter().step_by(3).all(|counts| counts.snapshots == 0 && counts.acknowledged > 0));
+}
+
+#[test]
 fn broadcasts_to_many_absent_sessions_lose_nothing() {
     let all = quorum_runs(QUORUM_CROWDS, 8, CHAOS);
     assert_seen!(all, acknowledged, refusals);

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use super::history::Audience;
 use crate::process::Host;
 use crate::replicated::Replication;
-use crate::seeds::{QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_STORIES, WITH_SINK};
+use crate::seeds::{QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_SMALL, QUORUM_STORIES, WITH_SINK};
 
 /// `mqtt.session_quorum_wait` and `mqtt.session_alone_after` as shipped.
 const SHIPPED_WAIT_MS: u64 = 5_000;
@@ -100,7 +100,9 @@ pub(super) struct Plan {
 impl Plan {
     pub fn draw(seed: u64, rng: &mut StdRng) -> Plan {
         let (has_sink, seed) = (seed & WITH_SINK != 0, seed & !WITH_SINK);
-        let (is_pair, has_crowd) = ((QUORUM_PAIRS..QUORUM_CROWDS).contains(&seed), seed >= QUORUM_CROWDS);
+        let few_hosts = seed.checked_sub(QUORUM_SMALL).map(|n| 1 + (n % 3) as usize);
+        let is_pair = (QUORUM_PAIRS..QUORUM_CROWDS).contains(&seed) || few_hosts == Some(2);
+        let has_crowd = (QUORUM_CROWDS..QUORUM_SMALL).contains(&seed);
         let has_stories = (QUORUM_STORIES..QUORUM_PAIRS).contains(&seed);
         let has_shipped_times = rng.random_ratio(1, if is_pair { 4 } else { 2 });
         let (quorum_wait, alone_after) = match has_shipped_times {
@@ -133,7 +135,9 @@ impl Plan {
         };
         let overflow = if rng.random() { Overflow::DropOldest } else { Overflow::Refuse };
         Plan {
-            hosts: if is_pair { 2 } else { [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)] },
+            hosts: few_hosts
+                .or(is_pair.then_some(2))
+                .unwrap_or_else(|| [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)]),
             replication,
             has_shipped_times,
             quorum_wait,

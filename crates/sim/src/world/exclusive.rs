@@ -16,6 +16,9 @@ impl World {
     /// Ends the finished rounds and executes all effects. Returns true if there were any.
     pub(super) fn exclusive_effects(&mut self, host: usize) -> bool {
         let Some((process, now)) = self.process(host) else { return false };
+        if process.control.rounds.is_empty() && process.control.exclusive_effects.is_empty() {
+            return false;
+        }
         let mut any = false;
         loop {
             let finished = process.finished_rounds(now);

@@ -79,7 +79,8 @@ pub struct World {
     pub reports: VecDeque<Report>,
     pub trace: Option<VecDeque<String>>,
     pub steps: u64,
-    events: BTreeMap<EventKey, Event>,
+    /// An event is large, and the map moves its values often.
+    events: BTreeMap<EventKey, Box<Event>>,
     last_id: u64,
     /// By attempt.
     client_streams: BTreeMap<u64, ClientStream>,
@@ -176,7 +177,7 @@ impl World {
     /// Schedules an event.
     pub fn push(&mut self, at: u64, event: Event) {
         self.last_id += 1;
-        self.events.insert((at.max(self.now), Priority::Normal, self.last_id), event);
+        self.events.insert((at.max(self.now), Priority::Normal, self.last_id), Box::new(event));
     }
 
     /// Runs all events up to a time. Stops at the first violation.
@@ -200,7 +201,7 @@ impl World {
         if self.has_fault() {
             self.oracle.disturbed_at = self.oracle.disturbed_at.max(self.now);
         }
-        self.handle(event);
+        self.handle(*event);
         if self.steps.is_multiple_of(64) {
             check::limits::now(self);
             check::exclusive::now(self);

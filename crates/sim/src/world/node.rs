@@ -200,8 +200,8 @@ impl World {
     fn flush_lanes(&mut self, host: usize) {
         let Some(process) = &mut self.hosts[host].process else { return };
         let (run, epoch, at) = (process.run, process.lane_epoch(self.now), self.now);
-        let serving: Vec<_> = process.control.serving.keys().copied().collect();
-        let slots: Vec<_> = serving.iter().map(|peer| (*peer, process.control.slot(*peer))).collect();
+        let mut slots: Vec<_> = process.control.serving.keys().map(|peer| (*peer, 0)).collect();
+        slots.iter_mut().for_each(|(peer, slot)| *slot = process.control.slot(*peer));
         let (mut dials, mut sends) = (Vec::new(), Vec::new());
         for (shard, worker) in process.workers.iter_mut().enumerate() {
             let io = &mut worker.io;
@@ -224,7 +224,7 @@ impl World {
                 (l.stream, Role::LaneIn { shard, peer: *peer, lane: *lane }, &mut l.lane)
             });
             for (stream, role, lane) in out.chain(ins) {
-                let Some(stream) = stream else { continue };
+                let Some(stream) = stream.filter(|_| lane.has_output()) else { continue };
                 let mut all = Vec::new();
                 while !lane.to_write().is_empty() {
                     all.extend_from_slice(lane.to_write());

@@ -331,7 +331,7 @@ impl World {
             self.carry_out(host, output);
         }
         for (_, event) in self.events.extract_if(.., |_, event| is_own(event)).collect::<Vec<_>>() {
-            if let Event::ToReplica { input, .. } = event {
+            if let Event::ToReplica { input, .. } = *event {
                 self.replica_input(host, input);
             }
         }

@@ -64,7 +64,7 @@ impl World {
             _ => false,
         };
         let events: Vec<_> =
-            self.events.extract_if(.., |_, event| is_inside(event)).map(|(_, event)| event).collect();
+            self.events.extract_if(.., |_, event| is_inside(event)).map(|(_, event)| *event).collect();
         let Some(process) = &mut self.hosts[host].process else { return false };
         let mut new = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {
