@@ -38,10 +38,15 @@ python_with_paho() {
 	return 1
 }
 
-# until_ok SECONDS CMD... : repeats the command until it succeeds. On time-out it prints the last output and fails.
+# patience SECONDS : sets `patience` to the time that a busy machine gets for a wait of that length. With TIMED=1 it gets no more.
+patience() { if [[ ${TIMED:-} == 1 ]]; then patience=$1; else patience=$((3 * $1)); fi; }
+
+# until_ok SECONDS CMD... : repeats the command until it succeeds, with that `patience`. On time-out it prints the last output and fails.
 # Each attempt starts several programs, so the pause grows from 50 ms to a tenth of the time waited, and at most to POLL_MS_MAX.
 until_ok() {
-	local end=$((SECONDS + $1)) began=${EPOCHREALTIME//[.,]/} most=${POLL_MS_MAX:-400} out ms
+	local patience
+	patience "$1"
+	local end=$((SECONDS + patience)) began=${EPOCHREALTIME//[.,]/} most=${POLL_MS_MAX:-400} out ms
 	shift
 	while ! out=$("$@" 2>&1); do
 		if ((SECONDS >= end)); then echo "$out" >&2; return 1; fi

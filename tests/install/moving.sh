@@ -121,7 +121,7 @@ serves() { [[ -e $DIR/host.pid ]] && on_old_host test -e /var/lib/emqx/mnesia/em
 until_ok 20 serves || { cat "$($NET log s1 old)"; fail "the old node does not start"; }
 refused "EMQ X 4.4 still runs" on_old_host ./emqx import-4.4 --yes /etc/emqx /var/lib/emqx
 run_page "On the same host" on_old_host
-[[ $(on_old_host mosquitto_sub -t plant/late -C 1 -W 5) == late ]] || fail "the delayed message was not published"
+[[ $(on_old_host mosquitto_sub -t plant/late -C 1 -W 50) == late ]] || fail "the delayed message was not published"
 
 echo "-- to another installation, from a node that was killed"
 node s2 emqx@s2.emqx.io

@@ -456,7 +456,7 @@ fn revocation_lists_are_fetched_regularly() {
     let long = list(&(1_000..300_000).chain([72]).collect::<Vec<_>>());
     assert!(long.len() > 8 << 20, "{}", long.len());
     *document.lock().unwrap() = long;
-    until_within(30 * LIMIT, "the long list counts", || {
+    until_within(12 * LIMIT, "the long list counts", || {
         can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1])
     });
     *document.lock().unwrap() = "not found".into();

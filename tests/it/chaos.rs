@@ -123,7 +123,6 @@ fn no_acknowledged_message_is_lost_whatever_happens_to_the_node() {
     let (seed, rounds) = (number("SEED", 1), number("ROUNDS", 6));
     let mut node = Node::new();
     node.set("mqtt.session_durability", "local");
-    node.set("mqtt.session_quorum_wait", "1s");
     node.set("zone.external.max_mqueue_len", "0");
     let disk_fails = with_failing_syncs(&mut node);
     node.start();
@@ -132,6 +131,7 @@ fn no_acknowledged_message_is_lost_whatever_happens_to_the_node() {
     for n in 0..SUBSCRIBERS {
         subscriber(n).open().subscribe("chaos/#", 1);
     }
+    crate::live::reload(&node, "mqtt.session_quorum_wait = 1s");
     let is_over = AtomicBool::new(false);
     let (published, received) = thread::scope(|scope| {
         let is_over = &is_over;
@@ -154,6 +154,7 @@ fn no_acknowledged_message_is_lost_whatever_happens_to_the_node() {
         let received: Vec<_> = subscribers.into_iter().map(|thread| thread.join().expect("reads")).collect();
         (published, received)
     });
+    crate::live::reload(&node, "mqtt.session_quorum_wait = 10m");
     println!("seed {seed}, {rounds} rounds: {published:?} acknowledged and sent");
     for (n, mut received) in received.into_iter().enumerate() {
         received.read(&mut subscriber(n as u64).open(), QUIET);

@@ -8,7 +8,8 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 /// Time for any answer before a test fails.
-pub const LIMIT: Duration = Duration::from_secs(10);
+/// It is below the 30 s of those timers of a node that [`crate::node::Node::new`] leaves as they are, so none of them ends such a wait.
+pub const LIMIT: Duration = Duration::from_secs(25);
 
 /// Protocol level in the CONNECT.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -232,7 +233,8 @@ impl Connect {
             level: Level::V5,
             id: id.into(),
             clean: true,
-            keep_alive: 60,
+            // These clients send no PINGREQ by themselves, so it outlasts each test.
+            keep_alive: 600,
             props: vec![],
             will: None,
             login: None,

@@ -146,10 +146,10 @@ fn the_status_shows_stored_sessions_and_clients_that_wait_for_the_disk() {
 fn a_message_that_cannot_be_stored_is_not_acknowledged() {
     let mut node = Node::new();
     node.set("mqtt.session_durability", "local");
-    node.set("mqtt.session_quorum_wait", "1s");
     let switch = with_failing_syncs(&mut node);
     node.start();
     subscriber(&node, 1).subscribe("t", 1);
+    crate::live::reload(&node, "mqtt.session_quorum_wait = 1s");
     std::fs::write(&switch, "").expect("written");
     let mut publisher = node.client("publisher");
     publisher.publish("nobody", "1", 1);

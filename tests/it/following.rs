@@ -238,6 +238,6 @@ fn a_receiver_that_is_down_costs_a_line_in_the_log() {
     until(line, || node.console().contains(line));
     node.client("unaffected").ping();
     let began = std::time::Instant::now();
-    until("some more attempts", || began.elapsed() > LIMIT / 20);
+    until("some more attempts", || began.elapsed() > LIMIT / 50);
     assert_eq!(node.console().matches(line).count(), 1);
 }

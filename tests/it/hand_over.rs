@@ -43,7 +43,7 @@ fn a_rolling_restart_under_traffic_loses_no_session_and_no_message() {
                         publisher.publish("t", &format!("{at}.{n}"), 2);
                         sent.push(format!("t {at}.{n}"));
                         // The wait spreads the messages over the stop.
-                        assert_eq!(publisher.packet_within(LIMIT / 5_000), None);
+                        assert_eq!(publisher.packet_within(LIMIT / 12_500), None);
                     }
                 });
                 nodes[at].stop();
@@ -125,7 +125,7 @@ fn check_wills_after_a_stop(durability: &str) {
     let mut wills = kinds.map(|_| watcher.message_within(3 * LIMIT).expect("a will").text());
     wills.sort();
     assert_eq!(wills, kinds.map(|(kind, _)| format!("away-{kind}")), "{durability}");
-    assert_eq!(watcher.message_within(LIMIT / 20), None);
+    assert_eq!(watcher.message_within(LIMIT / 50), None);
 }
 
 #[test]

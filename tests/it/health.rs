@@ -44,7 +44,7 @@ fn are_healthy(nodes: &[Node]) {
 fn replicating(count: usize) -> Vec<Node> {
     let nodes = cluster_with(count, |node| {
         node.set("mqtt.session_durability", "quorum");
-        node.set("mqtt.session_quorum_wait", "1s");
+        node.set("mqtt.session_alone_after", "off");
     });
     until("all nodes vote", || {
         let all = get(&nodes[0], "durable_sessions")["data"].clone();
@@ -81,6 +81,7 @@ fn all_signals_show_a_missing_copy_and_a_missing_quorum_until_the_nodes_are_back
 fn messages_that_no_quorum_confirms_are_reported_with_their_publisher() {
     let mut nodes = replicating(2);
     nodes[0].connect("device").expiry(600).open().subscribe("t", 1);
+    crate::live::reload(&nodes[0], "mqtt.session_quorum_wait = 1s");
     nodes[1].kill();
     let node = &nodes[0];
     assert_eq!(node.client("sensor").publish_with("t", "refused", 1, false, vec![]), 0x97);

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::client::{Client, Connect, LIMIT, Level, Packet, prop};
 use crate::http_api::{API, send};
+use crate::live::reload;
 use crate::node::{Node, cluster, until};
 use crate::timing::on_a_quiet_machine;
 use crate::wire::{V5, V311, Wire, bytes};
@@ -21,6 +22,7 @@ impl Zones {
         for (i, name) in names.iter().enumerate() {
             node.set(&format!("listener.tcp.{name}"), &format!("127.0.0.1:{}", node.port(6 + i as u16)));
             node.set(&format!("listener.tcp.{name}.zone"), name);
+            node.set(&format!("zone.{name}.idle_timeout"), "10m");
         }
         let lines = [
             ("tight.max_packet_size", "2KB"),
@@ -33,7 +35,6 @@ impl Zones {
             ("tight.shared_subscription", "false"),
             ("tight.server_keepalive", "30"),
             ("tight.max_subscriptions", "2"),
-            ("tight.idle_timeout", "1s"),
             // Limits for each priority, and `force_shutdown_policy`, apply only to sessions in memory.
             ("loose.session_durability", "memory"),
             ("paced.session_durability", "memory"),
@@ -46,8 +47,6 @@ impl Zones {
             ("loose.mqueue_store_qos0", "false"),
             ("loose.mqueue_priorities", "p/high=9,p/low=1"),
             ("loose.max_awaiting_rel", "2"),
-            ("loose.await_rel_timeout", "1s"),
-            ("loose.session_expiry_interval", "1s"),
             ("loose.keepalive_backoff", "0.6"),
             ("paced.quota.conn_messages_routing", "2,1m"),
             ("paced.rate_limit.conn_messages_in", "5,1s"),
@@ -77,6 +76,13 @@ impl Zones {
     /// Waits until the node reports these words about a client. An accepted message may still be on its way to it.
     fn shows(&self, id: &str, words: &str) {
         until(&format!("{id} has {words}"), || self.0.ctl(&["clients", "show", id]).out.contains(words));
+    }
+
+    /// Shortens a timer to 1 s only while `wait` runs, so that no other step has to be quicker than it.
+    fn with_short(&self, timer: &str, wait: impl FnOnce()) {
+        reload(&self.0, &format!("zone.{timer} = 1s"));
+        wait();
+        reload(&self.0, &format!("zone.{timer} = 10m"));
     }
 
     fn client(&self, zone: &str, id: &str) -> Client {
@@ -182,14 +188,16 @@ fn a_client_has_a_maximum_number_of_subscriptions(zones: &Zones) {
 }
 
 fn a_connection_without_connect_is_closed(zones: &Zones) {
-    let from = Instant::now();
-    let mut silent = Wire::bare(zones.at("tight"));
-    let mut half = Wire::bare(zones.at("tight"));
-    half.send("10 0f 00 04");
-    silent.ends();
-    half.ends();
-    assert!(from.elapsed() >= Duration::from_millis(900));
-    on_a_quiet_machine(from.elapsed(), Duration::from_secs(4));
+    zones.with_short("tight.idle_timeout", || {
+        let from = Instant::now();
+        let mut silent = Wire::bare(zones.at("tight"));
+        let mut half = Wire::bare(zones.at("tight"));
+        half.send("10 0f 00 04");
+        silent.ends();
+        half.ends();
+        assert!(from.elapsed() >= Duration::from_millis(900));
+        on_a_quiet_machine(from.elapsed(), Duration::from_secs(4));
+    });
 }
 
 fn upgrade_qos_delivers_with_the_greater_qos(zones: &Zones) {
@@ -274,7 +282,7 @@ fn the_number_of_unreleased_qos_2_messages_is_limited(zones: &Zones) {
     let mut wire = Wire::v5(at, "rel 2");
     wire.send("34 * 'r' 0001 {} | 34 * 'r' 0002 {}").gets("50 * 0001 | 50 * 0002");
     zones.shows("rel 2", "awaiting_rel=2,");
-    zones.shows("rel 2", "awaiting_rel=0,");
+    zones.with_short("loose.await_rel_timeout", || zones.shows("rel 2", "awaiting_rel=0,"));
     wire.send("34 * 'r' 0003 {}").gets("50 * 0003").send("62 * 0001").gets("70 * 0001 92");
 }
 
@@ -282,7 +290,11 @@ fn a_session_of_3_1_1_expires_after_the_interval_of_its_zone(zones: &Zones) {
     let connect = || Connect::new(zones.at("loose"), "short").level(Level::V311).keep();
     connect().open().close();
     assert!(connect().open().present);
-    until("the session has ended", || zones.0.ctl(&["clients", "show", "short"]).out.contains("Not Found"));
+    zones.with_short("loose.session_expiry_interval", || {
+        until("the session has ended", || {
+            zones.0.ctl(&["clients", "show", "short"]).out.contains("Not Found")
+        });
+    });
     assert!(!connect().open().present);
 }
 

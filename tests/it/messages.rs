@@ -201,10 +201,12 @@ fn properties_cross_nodes_unchanged() {
         (prop::USER, prop::pair("k", "v1")),
         (prop::USER, prop::pair("k", "v2")),
     ];
-    nodes[1].client("publisher").publish_with("p", "x", 1, false, props.clone());
+    let (mut publisher, began) = (nodes[1].client("publisher"), Instant::now());
+    publisher.publish_with("p", "x", 1, false, props.clone());
     let mut got = listener.message();
     let expiry = got.prop(prop::MESSAGE_EXPIRY).map(|v| u32::from_be_bytes(v.try_into().unwrap()));
-    assert!(matches!(expiry, Some(98..=100)), "{expiry:?}");
+    let least = 99u32.saturating_sub(began.elapsed().as_secs() as u32);
+    assert!(expiry.is_some_and(|left| (least..=100).contains(&left)), "{expiry:?}");
     let mut want = props;
     want.retain(|(id, _)| *id != prop::MESSAGE_EXPIRY);
     got.props.retain(|(id, _)| *id != prop::MESSAGE_EXPIRY);
@@ -520,7 +522,7 @@ fn sys_topics_report_connects_and_disconnects() {
         }
         said
     };
-    let one = node.connect("c").login("u", "p").open();
+    let one = node.connect("c").login("u", "p").keep_alive(60).open();
     let came = next("c", "connected");
     assert_eq!((&came["username"], &came["keepalive"]), (&"u".into(), &60.into()), "{came}");
     // No disconnect is reported for a connection that a newer one has replaced.

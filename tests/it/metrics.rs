@@ -100,7 +100,7 @@ fn the_plugin_pushes_the_metrics_to_the_gateway_of_the_settings() {
     let began = Instant::now();
     // With the default interval of 15 s these would take five minutes.
     (0..20).for_each(|_| _ = receive(&gateway));
-    assert!(began.elapsed() < 12 * LIMIT, "the interval of the settings counts");
+    assert!(began.elapsed() < Duration::from_secs(120), "the interval of the settings counts");
     on_a_quiet_machine(began.elapsed(), Duration::from_secs(10));
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let conf = format!("prometheus.push.gateway.server = http://{}\n", other.local_addr().unwrap());

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Client, Connect, LIMIT};
 use crate::process::ports::Ports;
 
-/// Waits until `done` returns true. After ten seconds the test fails with the message `what`.
+/// Waits until `done` returns true. After [`LIMIT`] the test fails with the message `what`.
 pub fn until(what: &str, done: impl FnMut() -> bool) {
     until_within(LIMIT, what, done);
 }
@@ -59,6 +59,19 @@ pub struct Node {
     child: Option<Child>,
     env: Vec<(String, String)>,
 }
+
+/// Timers that end or disturb the connection of a client that is merely slow. A test of one of them sets its own value.
+const LONG_TIMERS: [&str; 9] = [
+    "zone.external.idle_timeout",
+    "zone.internal.idle_timeout",
+    "zone.external.retry_interval",
+    "listener.ssl.external.handshake_timeout",
+    "listener.tcp.external.send_timeout",
+    "listener.tcp.internal.send_timeout",
+    "listener.ssl.external.send_timeout",
+    "listener.ws.external.send_timeout",
+    "listener.wss.external.send_timeout",
+];
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 /// The nodes of this process that exist.
@@ -109,6 +122,7 @@ impl Node {
         let base = node.ports.base;
         node.set("node.name", &node.name);
         node.set("node.cookie", "cookie-of-the-tests");
+        LONG_TIMERS.iter().for_each(|key| node.set(key, "10m"));
         for (i, key) in
             ["tcp.external", "tcp.internal", "ssl.external", "ws.external", "wss.external"].iter().enumerate()
         {

@@ -103,7 +103,7 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     assert!(resident(&node).1 <= WHOLE_LIMIT, "{} bytes", resident(&node).1);
     // With enough memory everything is accepted again.
     node.ctl(&["clients", "kick", "away"]).ok();
-    assert!(matches!(old.packet_within(Duration::from_secs(10)), Some(Packet::Puback { .. })));
+    assert!(matches!(old.packet_within(crate::client::LIMIT), Some(Packet::Puback { .. })));
     assert_eq!(old.packet(), Packet::Pingresp);
     assert_eq!(old.ended(), None, "once it is read its silence counts");
     until("clients come in again", || {

@@ -10,11 +10,11 @@ use crate::timing::on_a_quiet_machine;
 use crate::wire::Wire;
 
 /// Starts a node whose listeners all expect a header.
-fn node_behind_proxy() -> Node {
+fn node_behind_proxy(timeout: &str) -> Node {
     let mut node = Node::new();
     for name in ["tcp.external", "ssl.external", "ws.external", "wss.external"] {
         node.set(&format!("listener.{name}.proxy_protocol"), "on");
-        node.set(&format!("listener.{name}.proxy_protocol_timeout"), "1s");
+        node.set(&format!("listener.{name}.proxy_protocol_timeout"), timeout);
     }
     node.start();
     node
@@ -48,7 +48,7 @@ fn is_from(node: &Node, id: &str, peer: &str) {
 
 #[test]
 fn the_address_in_a_proxy_header_is_used_on_every_transport() {
-    let node = node_behind_proxy();
+    let node = node_behind_proxy("10m");
     let config = client_config(&node.root.join("etc/certs/cacert.pem"), None);
     let v2_header = v2(0x21, 0x11, &V4);
     for (n, (header, peer)) in [(V1, "10.1.2.3:8080"), (&v2_header, "10.1.2.4:8080")].into_iter().enumerate()
@@ -72,7 +72,7 @@ fn the_address_in_a_proxy_header_is_used_on_every_transport() {
 
 #[test]
 fn a_load_balancer_that_connects_for_itself_keeps_its_address() {
-    let node = node_behind_proxy();
+    let node = node_behind_proxy("10m");
     for (n, header) in
         [b"PROXY UNKNOWN\r\n".to_vec(), v2(0x20, 0, &[]), v2(0x20, 0x11, &V4)].iter().enumerate()
     {
@@ -86,7 +86,7 @@ fn a_load_balancer_that_connects_for_itself_keeps_its_address() {
 
 #[test]
 fn a_header_may_arrive_byte_by_byte_or_together_with_the_connect() {
-    let node = node_behind_proxy();
+    let node = node_behind_proxy("10m");
     for header in [V1.to_vec(), v2(0x21, 0x11, &V4)] {
         let mut tcp = connect_with_header(&node, 0, b"");
         tcp.set_nodelay(true).unwrap();
@@ -103,7 +103,7 @@ fn a_header_may_arrive_byte_by_byte_or_together_with_the_connect() {
 
 #[test]
 fn a_header_that_is_malformed_slow_or_missing_ends_the_connection() {
-    let node = node_behind_proxy();
+    let node = node_behind_proxy("1s");
     let connect = crate::wire::bytes("10 * 'MQTT' 04 02 003c 'none'");
     let endless = [&b"PROXY UNKNOWN "[..], &[b'x'; 300]].concat();
     let wrong: [&[u8]; 5] = [

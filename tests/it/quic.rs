@@ -38,7 +38,10 @@ impl QuicClient {
     fn new(authority: &Path, own: Option<&Pair>) -> QuicClient {
         let mut tls = (*client_config(authority, own.and_then(Pair::files))).clone();
         tls.alpn_protocols = vec![b"mqtt".to_vec()];
-        QuicClient { tls, transport: Arc::default() }
+        // Either side ends a connection that is idle for long, which a slow machine must not cause.
+        let mut transport = quinn::TransportConfig::default();
+        transport.max_idle_timeout(None).keep_alive_interval(Some(Duration::from_secs(20)));
+        QuicClient { tls, transport: Arc::new(transport) }
     }
 
     /// Opens an endpoint and performs the handshake.
@@ -122,7 +125,10 @@ fn node(set: &[(&str, &str)]) -> (Node, Authority, SocketAddr) {
     let own = authority.issue("server", &["localhost"]);
     let at = SocketAddr::from(([127, 0, 0, 1], node.port(6)));
     node.set("listener.quic.external", &at.to_string());
-    for (key, value) in [("certfile", own.cert()), ("keyfile", own.key())].iter().chain(set) {
+    let long_timers = [("zone", "external"), ("handshake_timeout", "10m"), ("send_timeout", "10m")];
+    for (key, value) in
+        [("certfile", own.cert()), ("keyfile", own.key())].iter().chain(&long_timers).chain(set)
+    {
         node.set(&format!("listener.quic.external.{key}"), value);
     }
     node.start();
@@ -346,9 +352,9 @@ fn a_stopped_quic_listener_refuses_new_clients_and_keeps_the_others() {
 
 #[test]
 fn silent_clients_and_other_protocols_are_disconnected() {
-    let (mut node, authority, at) = node(&[("handshake_timeout", "1s"), ("zone", "external")]);
+    let (mut node, authority, at) = node(&[]);
     node.stop();
-    node.set("zone.external.idle_timeout", "1s");
+    node.set("zone.external.idle_timeout", "3s");
     node.start();
     let client = QuicClient::new(&authority.file, None);
     // In this order: a handshake without a stream, half a CONNECT, another packet, another protocol.
@@ -499,7 +505,8 @@ impl OneWayProxy {
 
 #[test]
 fn under_load_clients_must_validate_their_address() {
-    let (node, authority, at) = node(&[("handshake_timeout", "3s")]);
+    // All handshakes have to begin within that time, and that of the good client has to end.
+    let (node, authority, at) = node(&[("handshake_timeout", "12s")]);
     let client = QuicClient::new(&authority.file, None);
     let one_way = OneWayProxy::to(at);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -551,7 +558,8 @@ fn an_incomplete_connect_takes_little_memory_over_quic() {
             let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
             let mut all = Vec::new();
             for _ in 0..count {
-                let config = quinn::ClientConfig::new(crypto.clone());
+                let mut config = quinn::ClientConfig::new(crypto.clone());
+                config.transport_config(client.transport.clone());
                 let connection = endpoint.connect_with(config, at, "localhost").unwrap().await.unwrap();
                 let (mut send, recv) = connection.open_bi().await.unwrap();
                 let sent = tokio::time::timeout(LIMIT, send.write_all(&begun)).await;

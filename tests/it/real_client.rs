@@ -2,11 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
 
+use crate::client::LIMIT;
 use crate::node::{cluster, until};
-
-const LIMIT: Duration = Duration::from_secs(10);
 
 /// An event of a connection, the same for both protocol levels.
 #[derive(Debug)]

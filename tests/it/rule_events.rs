@@ -38,7 +38,7 @@ fn events_of_clients_have_the_facts_of_their_packets() {
     let conn_props = json!({"Session-Expiry-Interval": 90, "Receive-Maximum": 4});
     receiver.gets(json!({"event": "client.connected", "username": "acme", "mountpoint": "acme/", "sockname": sockname, "proto_name": "MQTT",
         "clean_start": false, "is_bridge": false, "receive_maximum": 4, "expiry_interval": 90, "conn_props": conn_props}));
-    receiver.gets(json!({"event": "client.connack", "reason_code": "success", "sockname": sockname, "keepalive": 60, "conn_props": conn_props}));
+    receiver.gets(json!({"event": "client.connack", "reason_code": "success", "sockname": sockname, "keepalive": 600, "conn_props": conn_props}));
     receiver.gets(json!({"event": "client.check_acl_complete", "action": "subscribe", "topic": "in", "result": "allow"}));
     receiver.gets(json!({"event": "session.subscribed", "topic": "acme/in", "qos": 2, "sub_props": {"Subscription-Identifier": 5}}));
     receiver.gets(json!({"event": "session.unsubscribed", "topic": "acme/in", "qos": 2, "unsub_props": {}}));

@@ -55,7 +55,7 @@ fn a_trace_of_a_client_has_all_its_packets_and_the_end_of_its_connection() {
         "me [MQTT] SEND PINGRESP(Q0, R0, D0)",
         "me [MQTT] RECV DISCONNECT(Q0, R0, D0, ReasonCode=0)",
         "me [CONN] closed: normal",
-        "me [MQTT] RECV CONNECT(Q0, R0, D0, ClientId=me, ProtoName=MQTT, ProtoVsn=4, CleanStart=true, KeepAlive=60, Username=u, Password=******)",
+        "me [MQTT] RECV CONNECT(Q0, R0, D0, ClientId=me, ProtoName=MQTT, ProtoVsn=4, CleanStart=true, KeepAlive=600, Username=u, Password=******)",
         "me [MQTT] SEND CONNACK(Q0, R0, D0, AckFlags=0, ReasonCode=0)",
         "me [MQTT] RECV SUBSCRIBE(Q1, R0, D0, PacketId=1, TopicFilters=[a/+(Q1)])",
         "me [MQTT] SEND SUBACK(Q0, R0, D0, PacketId=1, ReasonCodes=[1])",

@@ -30,15 +30,15 @@ began=$SECONDS
 for h in s1 s2 s3; do start $h & done
 wait
 all_see "s1 s2 s3" "$whole"
-((SECONDS - began <= 10)) || fail "the cluster took $((SECONDS - began)) s"
+in_time $began 10 "the cluster"
 until_ok 20 entered "$(entry $n1)
 $(entry $n2)
 $(entry $n3)"
 says "etcd v3 at " ctl s1 cluster discovery
 echo "-- a node that stops deletes its entry, the entry of a crashed one expires with its lease; all nodes stay members"
 stop s3
-until_ok 1 entered "$(entry $n1)
-$(entry $n2)"
+entered "$(entry $n1)
+$(entry $n2)" || fail "the entry has outlasted the stop"
 kill9 s2
 until_ok 10 entered "$(entry $n1)"
 start s2

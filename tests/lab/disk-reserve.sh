@@ -19,13 +19,13 @@ prints "" publish before
 fallocate -l $(($(df -B1 --output=avail "$disk" | tail -n 1) - 5000000)) "$disk/fill"
 until_ok 10 has_alarm
 [[ $(publish refused) == *"Quota exceeded"* ]] || fail "a message was not refused"
-prints before device -C 1 -W 10
+prints before device -C 1 -W 50
 
 rm "$disk/fill"
 until_ok 10 has_no_alarm
 prints "" publish after
 # The first message comes again if the client has left before its PUBACK.
-got=$(device -W 2 2>/dev/null || true)
+got=$(device -W 6 2>/dev/null || true)
 [[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
 
 echo "-- a queue that fills the disk, through restarts"

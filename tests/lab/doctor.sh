@@ -16,7 +16,7 @@ finds() {
 	got=$(ctl "$2" cluster doctor "$3" 2>&1) || rc=$?
 	((rc == 1)) || fail "doctor $3 on $2: exit $rc, $got"
 	grep -qi -- "$1" <<<"$got" || fail "doctor $3 on $2 does not say \"$1\": $got"
-	((SECONDS - begin <= 11)) || fail "doctor $3 took $((SECONDS - begin)) s"
+	in_time $begin 11 "doctor $3"
 	echo "ok: doctor finds: $1"
 }
 
@@ -42,7 +42,7 @@ echo "-- a join that a firewall blocks fails by itself and prints the cause"
 $NET firewall s2 allow 1883
 begin=$SECONDS
 refuses "Failed to join the cluster: {node_down,'emqx@s2.emqx.io'}" ctl s1 cluster join emqx@s2.emqx.io
-((SECONDS - begin <= 15)) || fail "the join took $((SECONDS - begin)) s to fail"
+in_time $begin 15 "the failure of the join"
 $NET firewall s2 off
 
 echo "-- another program has the port"

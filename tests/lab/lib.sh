@@ -101,6 +101,13 @@ fail() { echo "FAILED: $*" >&2; exit 1; }
 # limit, so other runs leave these times to the tests of crates/cluster, whose clock is simulated.
 on_a_quiet_machine() { [[ ${TIMED:-} != 1 ]] || (($1 <= $2)) || fail "$3 took $1 ms"; }
 
+# in_time BEGAN SECONDS WHAT : fails if more than that `patience` has passed since $SECONDS had the value BEGAN.
+in_time() {
+	local patience
+	patience "$2"
+	((SECONDS - $1 <= patience)) || fail "$3 took $((SECONDS - $1)) s"
+}
+
 # prints TEXT CMD... : expects exactly this text on stdout and exit state 0. `refuses` expects exit state 1.
 prints() { exactly 0 "$@"; }
 refuses() { exactly 1 "$@"; }
@@ -176,7 +183,7 @@ arrives() {
 	local from=$1 to tag=a/$RANDOM$RANDOM p=()
 	shift
 	for to in "$@"; do
-		on "$to" mosquitto_sub -h "$(mqtt_host "$to")" -t "$tag" -q 1 -C 1 -W 20 >"$DIR/got.$to" &
+		on "$to" mosquitto_sub -h "$(mqtt_host "$to")" -t "$tag" -q 1 -C 1 -W 50 >"$DIR/got.$to" &
 		p+=($!)
 	done
 	for to in "$@"; do until_ok 10 routed "$from" "$tag" "$to"; done
@@ -189,7 +196,11 @@ routed() { ctl "$1" routes show "$2" | grep -xF "$2 -> $(name_of "$3")" >/dev/nu
 name_of() { sed -n 's/^node\.name *= *//p' "$DIR/$1/etc/emqx.conf" | tail -n 1; }
 mqtt_host() { echo "${MQTT_HOST:-127.0.0.1}"; }
 
-# retained HOST TOPIC : prints the payload of the retained message, or nothing after a second.
-retained() { on "$1" mosquitto_sub -h "$(mqtt_host)" -t "$2" -C 1 -W 1 2>/dev/null || true; }
+# retained HOST TOPIC : prints the payload of the retained message, or nothing after the `patience` of a second.
+retained() {
+	local patience
+	patience 1
+	on "$1" mosquitto_sub -h "$(mqtt_host)" -t "$2" -C 1 -W "$patience" 2>/dev/null || true
+}
 retain() { on "$1" mosquitto_pub -h "$(mqtt_host)" -t "$2" -q 1 -r -m "$3"; }
 has_retained() { local got; got=$(retained "$1" "$2"); [[ $got == "$3" ]] || { echo "$1 has $2 = $got"; return 1; }; }

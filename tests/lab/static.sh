@@ -15,7 +15,7 @@ for h in s1 s2 s3; do
 done
 began=$SECONDS
 start s1
-((SECONDS - began <= 4)) || fail "a dead seed holds up the start: $((SECONDS - began)) s"
+in_time $began 4 "the start beside a dead seed"
 # The silent seed may have the sessions of this cluster, so the node refuses QoS 1 until the operator decides.
 says "" ctl s1 durable found
 retain s1 of/s1 one

@@ -8,7 +8,7 @@ lab 2
 stops() {
 	local began=$SECONDS
 	stop "$1"
-	((SECONDS - began < 10)) || fail "$1 stopped after $((SECONDS - began)) s"
+	in_time $began 9 "the stop of $1"
 	echo "ok: $1 stops"
 }
 

@@ -98,7 +98,7 @@ fn a_full_buffer_holds_its_publishers_until_it_has_room() {
 
 #[test]
 fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
-    let node = &quorum_with(1, |node| node.set("mqtt.session_quorum_wait", "3s"))[0];
+    let node = &quorum_with(1, |node| node.set("mqtt.session_quorum_wait", "60s"))[0];
     posting(node, 503, json!({"max_buffer_bytes": "64KB"}));
     let copy = json!({"name": "republish", "params": {"target_topic": "t", "target_qos": 1}});
     data(node, "POST rules", json!({"rawsql": "SELECT * FROM \"copied\"", "actions": [copy]}));
@@ -106,6 +106,7 @@ fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
     client.publish_with("t", &"x".repeat(70_000), 1, false, vec![]);
     becomes(json!(1), || total(node, "queued"));
     watcher.subscribe("t", 1);
+    crate::live::reload(node, "mqtt.session_quorum_wait = 3s");
     let mut old = node.connect("old").level(Level::V311).open();
     old.send_publish("copied", b"2", 1, true, vec![]);
     assert_eq!(client.publish_burst("t", 3..=7), [0x97; 5]);

@@ -85,6 +85,7 @@ fn a_new_node_acknowledges_nothing_while_its_seeds_are_silent() {
     let seed = &quorum(1)[0];
     absent(seed, "device", "t", 1);
     let node = beside_silent(seed);
+    crate::live::reload(&node, "mqtt.session_quorum_wait = 10m");
     seed.signal("CONT");
     until("the node has joined", || {
         replica(&node)["role"] == "voter" && replica(&node)["is_waiting"] == false

@@ -32,7 +32,7 @@ write_checkpoint() {
 		session s1 bulk -t large -E
 		mqtt pub s1 -t large -f "$DIR/large" --repeat 40
 		says ok ctl s1 clients kick bulk
-		! until_ok 10 have_packed "$@" || return 0
+		! TIMED=1 until_ok 10 have_packed "$@" || return 0
 	done
 	fail "not all nodes have packed their journal"
 }

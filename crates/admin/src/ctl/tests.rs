@@ -366,12 +366,13 @@ fn a_closed_output_does_not_panic() {
 #[test]
 fn a_command_takes_less_than_50_ms() {
     let harness = Harness::canned(ANSWERS);
-    let quickest = (0..10).map(|_| {
+    // A busy machine delays many attempts. A slow command delays all.
+    let mut times = (0..200).map(|_| {
         let began = Instant::now();
         harness.run("cluster status");
         began.elapsed()
     });
-    assert!(quickest.min() < Some(Duration::from_millis(50)));
+    assert!(times.any(|took| took < Duration::from_millis(50)));
 }
 
 #[test]

@@ -18,6 +18,8 @@ use crate::ports::Ports;
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 /// The same for a page of a list, such as the audit, which grows with the requests.
 const PAGE_BYTES_MAX: usize = 16 << 20;
+/// The same for the OpenAPI document, which grows with the API.
+const OPENAPI_BYTES_MAX: usize = 384 << 10;
 
 /// Requests at the limits of HTTP, in addition to one for each endpoint.
 const SAMPLES: [&str; 12] = [
@@ -135,14 +137,14 @@ fn the_control_socket_survives_any_bytes() {
             return;
         }
         let got = answer(data_dir, bytes);
-        let is_page = || {
-            // The OpenAPI document grows with the API, and is the same for each request.
-            [r#""hasnext":true"#, r#""hasnext":false"#, r#""openapi":"3."#]
-                .iter()
-                .any(|meta| String::from_utf8_lossy(&got).contains(meta))
+        let has = |text: &str| String::from_utf8_lossy(&got).contains(text);
+        let larger_limit = || match () {
+            () if has(r#""openapi":"3."#) => OPENAPI_BYTES_MAX,
+            () if has(r#""hasnext":true"#) || has(r#""hasnext":false"#) => PAGE_BYTES_MAX,
+            () => ANSWER_BYTES_MAX,
         };
         assert!(
-            got.len() <= ANSWER_BYTES_MAX || is_page() && got.len() <= PAGE_BYTES_MAX,
+            got.len() <= ANSWER_BYTES_MAX || got.len() <= larger_limit(),
             "{} bytes for {:?}",
             got.len(),
             String::from_utf8_lossy(bytes)
