@@ -536,6 +536,26 @@ fn sys_topics_report_connects_and_disconnects() {
 }
 
 #[test]
+fn no_client_id_makes_a_topic_that_subscribers_refuse() {
+    let mut node = Node::new();
+    node.set("zone.internal.mountpoint", "of/%c/%u/");
+    node.start();
+    let mut watcher = node.client("watcher");
+    watcher.subscribe("$SYS/brokers/+/clients/+/connected", 1);
+    let prefix = format!("$SYS/brokers/{}/clients/", node.name);
+    let (longest, fitting) =
+        ("\n".repeat(25_000), "%0A".repeat((65_535 - prefix.len() - "/connected".len()) / 3));
+    for (id, level) in [("meter\r\n", "meter%0D%0A"), ("a+\u{ffff}", "a%2B%EF%BF%BF"), (&longest, &fitting)] {
+        let _device = node.client(id);
+        let message = watcher.message();
+        assert_eq!(message.topic, format!("{prefix}{level}/connected"));
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&message.text()).unwrap()["clientid"], id);
+    }
+    let mounted = |id| crate::client::Connect::new(([127, 0, 0, 1], node.port(1)).into(), id);
+    assert_eq!([mounted("a\n").refused(), mounted("a").username("u\n").refused()], [0x85, 0x86]);
+}
+
+#[test]
 fn a_subscription_is_in_force_on_all_nodes_when_its_suback_arrives() {
     let nodes = cluster(3);
     let mut publishers: Vec<_> =

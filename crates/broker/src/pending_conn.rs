@@ -59,12 +59,13 @@ pub fn acceptable(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Reason> 
     if info.client_id.is_empty() || info.client_id.chars().count() > zone.max_clientid_len {
         return Err(Reason::ClientIdNotValid);
     }
-    // A name in a mountpoint must not make it a wildcard.
+    // A name in a mountpoint must not make it a wildcard, or a topic that subscribers refuse.
     if let Some(mount) = zone.mountpoint.as_deref() {
-        if mount.contains("%c") && has_wildcard(&info.client_id) {
+        let is_unfit = |name: &str| has_wildcard(name) || mqtt::topic::has_discouraged_characters(name);
+        if mount.contains("%c") && is_unfit(&info.client_id) {
             return Err(Reason::ClientIdNotValid);
         }
-        if mount.contains("%u") && connect.username.is_some_and(has_wildcard) {
+        if mount.contains("%u") && connect.username.is_some_and(is_unfit) {
             return Err(Reason::BadUserNameOrPassword);
         }
     }

@@ -1,5 +1,6 @@
 //! Messages of the node about itself under `$SYS/brokers/`.
 
+mod client_topic;
 mod lost_clients;
 mod presence;
 

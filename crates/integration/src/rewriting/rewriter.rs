@@ -55,7 +55,9 @@ impl Observer for Rewriter {
         for part in &rule.target {
             let text = part.text(by);
             let is_unsafe = || match original {
-                Rewritable::Topic(_) => new.is_empty() && text.starts_with('$'),
+                Rewritable::Topic(_) => {
+                    (new.is_empty() && text.starts_with('$')) || topic::has_discouraged_characters(text)
+                }
                 Rewritable::Filter(_) => widens_filter(text, new.len()),
             };
             match part {

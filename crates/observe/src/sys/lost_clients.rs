@@ -13,6 +13,8 @@ use node::replica::{self, ReplicaMessage};
 use node::shard::message::home;
 use node::{Admission, Busy, Node, NodeEvent};
 
+use super::client_topic::client_topic;
+
 /// Time for which clients and subscribers can connect again, and the node can return.
 const GRACE: Duration = Duration::from_secs(7);
 /// Longest wait for a leader and for capacity, and the pause between two attempts.
@@ -49,7 +51,7 @@ async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()
         }
     }
     let event = |id: &Arc<str>| {
-        let topic = format!("$SYS/brokers/{name}/clients/{id}/disconnected");
+        let topic = client_topic(&name, id, "disconnected");
         let payload = json!({
             "clientid": &**id,
             "username": "undefined",
@@ -57,8 +59,7 @@ async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()
             "disconnected_at": lost_at,
             "ts": Clock::epoch().0,
         });
-        let is_valid = !mqtt::topic::has_wildcard(id) && topic.len() <= usize::from(u16::MAX);
-        is_valid.then(|| super::own_message(&topic, &payload.to_string(), qos, false))
+        super::own_message(&topic, &payload.to_string(), qos, false)
     };
     let mut by_home = vec![Vec::new(); shards.len()];
     ids.into_iter().for_each(|id| by_home[home(&id, shards.len())].push(id));
@@ -74,7 +75,7 @@ async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()
                     })
                     .await
                     .ok()?;
-                let messages = gone.iter().filter_map(event).collect();
+                let messages = gone.iter().map(event).collect();
                 match node.publisher_about(&ids[0]).publish(messages, Admission::Accepted).await {
                     Ok(_) => break,
                     Err(Busy) => pause()?.await,

@@ -9,6 +9,7 @@ use node::{Node, Observer};
 use platform::Clock;
 use serde_json::json;
 
+use super::client_topic::client_topic;
 use super::own_message;
 
 /// Publishes them from now on, while the module is on and some client of the cluster subscribes to `$SYS` topics.
@@ -44,10 +45,6 @@ impl Observer for Presence {
 }
 
 fn publish(node: &Node, about: &ClientInfo, port: u16, cause: Option<Cause>, qos: QoS) {
-    // The client id is a level of the topic, which must not contain a wildcard [MQTT-3.3.2-2].
-    if mqtt::topic::has_wildcard(&about.client_id) {
-        return;
-    }
     let mut payload = json!({
         "clientid": about.client_id,
         "username": about.username.as_deref().unwrap_or("undefined"),
@@ -72,6 +69,6 @@ fn publish(node: &Node, about: &ClientInfo, port: u16, cause: Option<Cause>, qos
             "disconnected"
         }
     };
-    let topic = format!("$SYS/brokers/{}/clients/{}/{word}", node.name, about.client_id);
+    let topic = client_topic(&node.name, &about.client_id, word);
     node.publisher_about(&about.client_id).send(own_message(&topic, &payload.to_string(), qos, false));
 }
