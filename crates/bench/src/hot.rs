@@ -149,8 +149,12 @@ impl Effects for MemoryEffects {
 
     fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
 
-    fn retain(&mut self, _: &Message, _: Ticket) -> (Wait, Option<Stamp>) {
+    fn retain(&mut self, _: &Message, _: Option<Stamp>, _: Ticket) -> (Wait, Option<Stamp>) {
         (Wait::Over, None)
+    }
+
+    fn retained_stamp(&self, _: &str) -> Option<Stamp> {
+        None
     }
 
     fn retained_by_peer(&mut self, _: &Message, _: Stamp) {}

@@ -2,15 +2,14 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use cluster::Stamp;
 use config::{QueueLimit, Zone};
-use mqtt::message::is_forwarded;
 use mqtt::session::{Inflight, Session};
-use mqtt::{Epoch, Message, MessageRef, Now, Properties, Property, QoS, Version};
+use mqtt::{Epoch, Now, QoS, Version};
 
-use crate::access::{AclCache, Grant, Subject, Verdict, Verdicts};
+use crate::access::{AclCache, Grant, Subject, Verdicts};
 use crate::counts::Counts;
 use crate::endpoint::{Endpoint, Protocol};
 use crate::mailbox::{Mailbox, QueuedMessage};
@@ -19,6 +18,7 @@ use crate::routes::{Destination, Set};
 use crate::subscription::{Options, Subscription};
 use crate::targets::RouteCache;
 use crate::timers;
+use crate::will::Will;
 
 /// Names a connection of a shard's driver. Numbers are small and may be used again after
 /// [`crate::Effects::close`] or [`crate::Shard::closed`].
@@ -107,48 +107,6 @@ impl From<Address> for SocketAddr {
 
 /// The session expiry of a session that does not expire.
 pub(crate) const NEVER: u32 = u32::MAX;
-
-/// The will message of a client.
-#[derive(Clone, Debug)]
-pub(crate) struct Will {
-    pub(crate) message: Message,
-    /// Seconds.
-    pub(crate) delay: u32,
-    /// The answer of back ends that are asked about its topic. Until it is there, the will may not be published.
-    pub(crate) verdict: Option<Arc<OnceLock<Verdict>>>,
-}
-
-impl Will {
-    /// The will of a packet, with the client's mountpoint before its topic.
-    pub(crate) fn new(will: &mqtt::packet::Will<'_>, mount: &str, client_id: &str, created: Epoch) -> Will {
-        let mut properties = Vec::new();
-        let (mut delay, mut expiry) = (0, None);
-        for property in will.properties.iter() {
-            match property {
-                Property::WillDelay(secs) => delay = secs,
-                Property::MessageExpiry(secs) => expiry = Some(secs),
-                other if is_forwarded(&other) => other.write(&mut properties),
-                _ => {}
-            }
-        }
-        let message = MessageRef {
-            topic: &format!("{mount}{}", will.topic),
-            payload: will.payload,
-            properties: Properties::trusted(&properties),
-            qos: will.qos,
-            retain: will.retain,
-            created,
-            expiry,
-            publisher: client_id.as_bytes(),
-        };
-        Will { message: message.to_message(), delay, verdict: None }
-    }
-
-    /// Whether back ends allow it; `None`: they are not asked.
-    pub(crate) fn is_allowed(&self) -> Option<bool> {
-        self.verdict.as_ref().map(|verdict| verdict.get() == Some(&Verdict::Allow))
-    }
-}
 
 /// Data that a publishing client needs for each message.
 #[derive(Debug)]

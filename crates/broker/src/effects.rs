@@ -188,8 +188,12 @@ pub trait Effects {
     }
 
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If it has to reach the disk
-    /// first, [`crate::Shard::release`] is called with the ticket. Returns the stamp of the write; `None`: the message is refused.
-    fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>);
+    /// first, [`crate::Shard::release`] is called with the ticket. A will has its stamp in `at`. Returns the stamp of the write;
+    /// `None`: the message is refused, or a later one is there.
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>);
+
+    /// The stamp of the last write or deletion of a retained topic.
+    fn retained_stamp(&self, topic: &str) -> Option<Stamp>;
 
     /// Subscribers here get a message now that a peer has retained with that stamp. The peer's write may come later. Until then
     /// new subscriptions must not get an older message.

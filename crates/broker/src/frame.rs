@@ -17,7 +17,9 @@ const BURST: u8 = 2;
 const PICKS_ONLY: u8 = 1;
 /// Flag: the message is retained, and its stamp follows.
 const RETAINED: u8 = 2;
-/// The upper six bits of the flags: how often the message may still move on to another destination.
+/// Flag, never with [`PICKS_ONLY`]. Earlier releases ignore it.
+const ORDERED: u8 = 0x80;
+/// With [`PICKS_ONLY`], the upper six bits of the flags: how often the message may still move on to another destination.
 const HOPS_SHIFT: u32 = 2;
 /// Moves of a group message to another destination, at most, if picked members have gone. A destination learns of that a moment later than
 /// the others: when members of several destinations end at the same time, the message must not go round for ever.
@@ -51,15 +53,18 @@ pub(crate) struct Head {
     pub(crate) retained: Option<Stamp>,
     /// The payload is a burst; the publication is that of its first message.
     pub(crate) is_burst: bool,
+    /// Replicated subscriptions with QoS 1 or 2 get the message through the Raft log, even if it has QoS 0. With another QoS it is a
+    /// will, which no message of its client overtakes.
+    pub(crate) is_ordered: bool,
 }
 
 /// Clears `into` and begins a frame there. Picks follow, then the encoded message.
 pub(crate) fn begin(into: &mut Vec<u8>, head: Head) {
-    let Head { publication, reach, retained, is_burst } = head;
+    let Head { publication, reach, retained, is_burst, is_ordered } = head;
     let mut head = [0; HEAD_BYTES];
     head[0] = if is_burst { BURST } else { MESSAGE };
     head[1] = match reach {
-        Reach::Everyone => 0,
+        Reach::Everyone => u8::from(is_ordered) * ORDERED,
         Reach::Picks(left) => PICKS_ONLY | left.min(HOPS_MAX) << HOPS_SHIFT,
     };
     head[2..10].copy_from_slice(&publication.0.to_be_bytes());
@@ -119,7 +124,12 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
         read_pick(&mut reader)?;
     }
     let picks = &start[..start.len() - reader.0.len()];
-    Some(Frame { head: Head { publication, reach, retained, is_burst }, picks, message: reader.0 })
+    let is_ordered = flags & (ORDERED | PICKS_ONLY) == ORDERED;
+    Some(Frame {
+        head: Head { publication, reach, retained, is_burst, is_ordered },
+        picks,
+        message: reader.0,
+    })
 }
 
 /// True if the bytes of a frame name members of shared groups.
@@ -234,7 +244,13 @@ mod tests {
             (Reach::Picks(0), None, false),
             (Reach::Picks(HOPS_MAX), None, false),
         ] {
-            let head = Head { publication: Publication(7), reach, retained, is_burst };
+            let head = Head {
+                publication: Publication(7),
+                reach,
+                retained,
+                is_burst,
+                is_ordered: reach == Reach::Everyone,
+            };
             let mut bytes = Vec::new();
             begin(&mut bytes, head);
             pick(&mut bytes, "g", "a/+", Pick::Index(3));

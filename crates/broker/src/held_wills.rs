@@ -1,4 +1,4 @@
-//! The wills of evicted clients whose sessions cannot keep them. Each waits for its client to connect to any node.
+//! The wills of evicted clients that neither a session nor the Raft log keeps. Each waits for its client to connect to any node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -76,20 +76,16 @@ impl HeldWills {
         }
     }
 
-    /// Starts the timers of the wills that a lost peer has not confirmed.
-    pub(crate) fn take_back_from(&mut self, peer: Destination) {
-        for client in self.in_transit.keys().cloned().collect::<Vec<_>>() {
-            self.answered(&client, peer, false);
+    /// Starts the timers of the wills that a lost peer has not confirmed; without one, of all that are in transit.
+    pub(crate) fn take_back_from(&mut self, peer: Option<Destination>) {
+        for (client, to) in self.in_transit.clone() {
+            self.answered(&client, peer.unwrap_or(to), false);
         }
     }
 
     pub(crate) fn take_due(&mut self, now: Now) -> Option<(Arc<str>, HeldWill)> {
         let (_, client) = self.timers.first().filter(|(at, _)| *at <= now)?.clone();
         self.remove(&client)
-    }
-
-    pub(crate) fn take_all(&mut self) -> BTreeMap<Arc<str>, HeldWill> {
-        std::mem::take(self).by_client
     }
 
     #[inline]

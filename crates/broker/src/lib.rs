@@ -50,6 +50,7 @@ mod subscriptions;
 mod targets;
 mod tickets;
 mod timers;
+mod will;
 
 pub use client::ConnId;
 pub use client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};

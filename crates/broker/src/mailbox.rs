@@ -3,12 +3,14 @@
 //! highest priority sends first; after ten times its priority messages the next queue has its turn.
 
 mod queue;
+mod wills;
 
 use std::collections::{BTreeSet, VecDeque};
 
 use config::{DefaultPriority, Zone};
 use mqtt::Message;
 use queue::Queue;
+use wills::Wills;
 
 use crate::frame::Publication;
 use crate::subscription::Options;
@@ -78,6 +80,7 @@ struct Contents {
     holds_qos0: bool,
     /// Retained messages that new subscriptions are still owed.
     replays: VecDeque<Replay>,
+    wills: Option<Box<Wills>>,
 }
 
 /// The queues of a zone with priorities.
@@ -223,7 +226,16 @@ impl Mailbox {
 
     /// True if QoS 0 messages wait, which later ones must not overtake.
     pub(crate) fn has_qos0(&self) -> bool {
-        self.0.as_ref().is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0)
+        let behind_wills = |contents: &Contents| contents.wills.as_ref().map_or(0, |wills| wills.followers);
+        self.0.as_ref().is_some_and(|contents| contents.qos0 > behind_wills(contents) || contents.holds_qos0)
+    }
+
+    /// False if no new message of QoS 0 has to wait.
+    #[inline]
+    pub(crate) fn may_hold_qos0(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0 || contents.wills.is_some())
     }
 
     /// The same without those in the Raft log.
@@ -362,11 +374,17 @@ impl Contents {
     fn count_in(&mut self, queued: &QueuedMessage) {
         self.qos0 += usize::from(queued.options().qos == 0);
         self.bytes += queued.message.as_bytes().len();
+        if let Some(wills) = &mut self.wills {
+            wills.count_in(queued);
+        }
     }
 
     fn count_out(&mut self, queued: &QueuedMessage) {
         self.qos0 -= usize::from(queued.options().qos == 0);
         self.bytes -= queued.message.as_bytes().len();
+        if let Some(wills) = &mut self.wills {
+            wills.count_out(queued);
+        }
     }
 }
 

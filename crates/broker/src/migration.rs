@@ -25,6 +25,8 @@ const OFFER_DECLINED: u8 = 7;
 const WILL: u8 = 8;
 const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
+// Earlier releases ignore this kind.
+const WILL_PUBLISHED: u8 = 11;
 
 /// Stands for a timer that is not set.
 const NO_TIMER: u64 = u64::MAX;
@@ -208,6 +210,8 @@ pub(crate) enum HandoffMessage<'a> {
     },
     /// The client has connected with this claim while its will was in transit.
     WillCancelled(Stamp),
+    /// A will of the client was published behind a split, while it had the connection with this claim.
+    WillPublished(Stamp),
 }
 
 /// The facts about a session that a CONNECT brings in other handoffs. The timers are relative, as the clocks of two nodes may differ.
@@ -285,6 +289,10 @@ impl HandoffMessage<'_> {
                 out.push(WILL_CANCELLED);
                 out.extend_from_slice(&stamp.encode());
             }
+            HandoffMessage::WillPublished(stamp) => {
+                out.push(WILL_PUBLISHED);
+                out.extend_from_slice(&stamp.encode());
+            }
             HandoffMessage::Late(messages) => {
                 out.push(LATE);
                 let mut parcel = Parcel::from(out);
@@ -326,6 +334,7 @@ impl HandoffMessage<'_> {
             WILL => HandoffMessage::Will { due_in_ms: reader.u64()?, header: reader.bytes()? },
             WILL_ANSWER => HandoffMessage::WillAnswer { is_taken: reader.byte()? != 0 },
             WILL_CANCELLED => HandoffMessage::WillCancelled(Stamp::decode(reader.take(16)?)?),
+            WILL_PUBLISHED => HandoffMessage::WillPublished(Stamp::decode(reader.take(16)?)?),
             _ => return None,
         };
         Some((client, request, message))
@@ -468,6 +477,7 @@ mod tests {
             HandoffMessage::Will { due_in_ms: 5, header: &[6] },
             HandoffMessage::WillAnswer { is_taken: true },
             HandoffMessage::WillCancelled(stamp),
+            HandoffMessage::WillPublished(stamp),
         ] {
             let bytes = message.encode("client", 77);
             let (client, request, back) = HandoffMessage::decode(&bytes).unwrap();

@@ -11,9 +11,10 @@ use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, Now, Reason};
 
 use crate::access::{Grant, Verdict};
-use crate::client::{ConnId, Info, NEVER, Names, Will};
+use crate::client::{ConnId, Info, NEVER, Names};
 use crate::counts::Counts;
 use crate::endpoint::Endpoint;
+use crate::will::Will;
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
 #[derive(Clone, Debug)]

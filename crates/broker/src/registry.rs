@@ -2,6 +2,7 @@
 //! be reached are kept but do not count.
 
 use cluster::Stamp;
+use cluster::replica::SKEW_MAX;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -40,6 +41,10 @@ pub struct Registry {
     /// Client ids whose last session has ended on this shard while a node out of reach has an older one, with the claim of that
     /// last session.
     ended: HashMap<Arc<str>, Stamp, FixedState>,
+    /// Client ids whose wills were published while a node is out of reach, with the time of that.
+    wills: HashMap<Arc<str>, Stamp, FixedState>,
+    /// The last return of such a node.
+    reunited: Stamp,
 }
 
 struct Entry {
@@ -57,6 +62,8 @@ impl Registry {
             masked: Vec::new(),
             out_of_reach: Vec::new(),
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
+            wills: HashMap::with_hasher(FixedState::with_seed(seed)),
+            reunited: Stamp::default(),
         }
     }
 
@@ -101,7 +108,10 @@ impl Registry {
     }
 
     /// The peer can be reached again. Returns the client ids that it claims, sorted.
-    pub fn unmask(&mut self, destination: Destination) -> Vec<(Arc<str>, Stamp)> {
+    pub fn unmask(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
+        if self.out_of_reach.contains(&destination) {
+            self.reunited = now;
+        }
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);
         let of_destination = self.claims.iter().filter(|e| e.destination == destination);
@@ -165,6 +175,31 @@ impl Registry {
         self.ended.remove(client).filter(|ended| *ended > stamp)
     }
 
+    /// Notes the publication of a will if its client may be connected to a node out of reach.
+    pub(crate) fn note_will(&mut self, client: &str, now: impl FnOnce() -> Stamp) {
+        if self.is_cut() && self.wills.len() < ENDED_MAX {
+            self.wills.insert(client.into(), now());
+        }
+    }
+
+    /// True if a claim is older than the end of the last split. The claims of that time have all come when much later ones do.
+    #[inline]
+    pub(crate) fn is_from_split(&mut self, claim: Stamp) -> bool {
+        if !self.wills.is_empty()
+            && !self.is_cut()
+            && claim.unix_millis() > self.reunited.unix_millis() + SKEW_MAX
+        {
+            self.wills.clear();
+            self.wills.shrink_to_fit();
+        }
+        claim < self.reunited
+    }
+
+    /// True if a will of the client was published after this claim.
+    pub(crate) fn has_will_since(&self, client: &str, claim: Stamp) -> bool {
+        self.wills.get(client).is_some_and(|published| *published > claim)
+    }
+
     /// Every node can be reached again, and has been told of sessions that have ended.
     pub(crate) fn forget_ended(&mut self) {
         self.ended.clear();
@@ -209,7 +244,7 @@ mod tests {
         registry.mask(b, Absence::OutOfReach);
         assert!(registry.is_left_behind("x") && !registry.is_left_behind("y"));
         assert_eq!(registry.owner("x"), Some((a, at(1))));
-        assert_eq!(registry.unmask(b), vec![("x".into(), at(2))]);
+        assert_eq!(registry.unmask(b, at(3)), vec![("x".into(), at(2))]);
         assert_eq!((registry.older("x", at(3)), registry.older("x", at(2))), (vec![a, b], vec![a]));
         registry.claim(a, &"x".into(), at(3));
         assert_eq!(registry.owner("x"), Some((a, at(3))));

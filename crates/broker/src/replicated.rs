@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `request`, `run`, `notice` | what shards and replica say to each other |
 //! | `session`, `queue`, `packed`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
+//! | `trail` | recent messages and wills, which later messages must not overtake |
 //! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
@@ -48,6 +49,7 @@ mod shortage;
 mod standing;
 pub(crate) mod switch_back;
 mod table;
+pub(crate) mod trail;
 mod walk;
 
 pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};

@@ -109,6 +109,12 @@ impl Retained {
         Ok(stamp)
     }
 
+    /// The same for a will, which has its stamp. Returns false if a later write of the topic is known.
+    pub fn write_at(&mut self, message: &Message, stamp: Stamp) -> Result<bool, Refused> {
+        self.admits(&message.view())?;
+        Ok(self.put(message, stamp))
+    }
+
     /// Writes a message or, with an empty payload, the deletion of its topic. Returns false if a later write of the topic is
     /// known.
     pub fn put(&mut self, message: &Message, stamp: Stamp) -> bool {
@@ -284,7 +290,9 @@ impl Retained {
     /// The time at which a message expires, in milliseconds since 1970.
     fn expires_at(&self, message: &MessageRef<'_>, stamp: Stamp) -> Option<u64> {
         let own = message.expiry.map(|secs| message.created.0.saturating_add(u64::from(secs) * 1000));
-        let rule = self.rules.expiry_interval.map(|time| (stamp.time >> 16) + time.as_millis() as u64);
+        // A will is published after the time of its stamp.
+        let written = if crate::will::is_of_will(stamp) { message.created.0 } else { stamp.unix_millis() };
+        let rule = self.rules.expiry_interval.map(|time| written + time.as_millis() as u64);
         own.or(rule)
     }
 }

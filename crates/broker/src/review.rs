@@ -26,6 +26,8 @@ pub struct Postponed {
     /// A copy, as the session may end meanwhile.
     pub(crate) client: OwnedProfile,
     pub(crate) packet: Option<PostponedPacket>,
+    /// Only a will has it.
+    pub(crate) end: Option<crate::will::End>,
 }
 
 #[derive(Clone, Copy)]

@@ -18,7 +18,7 @@
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
 //! | [`Pushes`] | sessions that this node offers to others | `push` |
-//! | [`HeldWills`] | wills of evicted clients that may come back | `evict` |
+//! | [`HeldWills`] | wills of evicted clients that may come back, if the Raft log does not keep them | `wills` |
 
 mod absent;
 mod access;
@@ -28,7 +28,7 @@ mod adopt;
 mod attach;
 mod burst;
 mod connect;
-mod copies;
+mod delayed_copies;
 mod deliver;
 mod dispatch;
 mod ending;
@@ -42,6 +42,7 @@ mod gateway;
 mod handoff;
 mod in_place;
 mod merge;
+mod order;
 mod peers;
 mod publish;
 mod push;
@@ -57,6 +58,7 @@ mod subscribe;
 mod switch_back;
 #[cfg(test)]
 mod tests;
+mod wills;
 mod work_queues;
 mod zones;
 
@@ -424,7 +426,7 @@ impl Shard {
         self.dedup.expire(now);
         self.expire_waits(now, fx);
         self.switch_back_some(now, fx);
-        self.publish_due_wills(now, fx);
+        self.publish_held_wills(now, now, fx);
         if self.group_backlog.wake_at().is_some_and(|at| at <= now) {
             self.serve_group_backlog(now, fx);
         }

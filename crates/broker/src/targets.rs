@@ -2,6 +2,7 @@
 //! of its last topic. `lookup.rs` finds them.
 
 use crate::groups::{GroupTargets, Picks};
+use crate::replicated::trail::Trail;
 use crate::routes::Destination;
 use crate::subscription::Target;
 
@@ -38,6 +39,7 @@ pub(crate) struct RouteCache {
     pub(crate) picks: Picks,
     /// Identifies the publisher to the nodes of group members.
     pub(crate) token: u64,
+    pub(crate) trail: Trail,
 }
 
 impl Targets {

@@ -75,8 +75,9 @@ pub trait Machine {
     /// Applies a proposal. `seen`: the last entry that its node had applied when it was made. Returns false if the budget has ended
     /// first. The same call then follows, and no image is taken before.
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) -> bool;
-    /// The process of a node has ended, or the leader does not hear it. The result is that of [`Machine::apply`].
-    fn lose(&mut self, node: NodeKey, position: Position) -> bool;
+    /// The process of a node has ended, or the leader does not hear it since `heard`, in milliseconds since 1970. The result is that of
+    /// [`Machine::apply`].
+    fn lose(&mut self, node: NodeKey, heard: Option<u64>, position: Position) -> bool;
     /// Limits the work of the next calls, see [`crate::Setup::slice`]. There is no limit at first, and none changes the resulting state.
     fn set_budget(&mut self, steps: u64);
     fn has_budget(&self) -> bool;

@@ -99,6 +99,19 @@ impl RetainedStore {
         Ok(stamp)
     }
 
+    /// Writes a will, which has its stamp. Returns `None` if a later write of the topic is there.
+    pub fn write_at(&mut self, message: &Message, stamp: Stamp) -> Result<Option<Stamp>, Refused> {
+        self.clock.observe(stamp, Clock::epoch());
+        self.purge_tombstones();
+        let is_written = self.retained.write_at(message, stamp)?;
+        Ok(is_written.then_some(stamp).inspect(|stamp| self.write_to_disk(*stamp, change_of(message))))
+    }
+
+    /// Returns the stamp of the last write or deletion of a topic.
+    pub fn stamp_of(&self, topic: &str) -> Option<Stamp> {
+        self.retained.stamp(topic)
+    }
+
     /// Applies a write of another node that has arrived with the message to clients of this node.
     pub fn apply_forwarded(&mut self, message: &Message, stamp: Stamp) {
         self.clock.observe(stamp, Clock::epoch());

@@ -175,10 +175,8 @@ impl Run<'_> {
         self.history.counts.overflows =
             limited.filter(|(_, message)| message.receivers.is_empty()).count() as u64;
         self.run_until_it_holds(|run| check::replicas::nodes_agree(run.world));
-        if self.checks.is_on(check::presence::NAME) {
-            self.run_for(check::presence::SETTLE_MS);
-            self.judge(check::presence::is_online(self.world, &self.online_topics(), &self.troubles));
-        }
+        self.run_for(check::presence::SETTLE_MS);
+        self.judge(check::presence::is_online(self.world, &self.online_topics(), &self.troubles));
     }
 
     fn at(&mut self, time: u64, timer: Timer) {

@@ -255,12 +255,23 @@ impl Effects for ShardEffects<'_> {
         self.io.to_control.push(ControlMessage::Handoff { peer, bytes: TracedBytes(bytes.to_vec()) });
     }
 
-    fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>) {
         let view = message.view();
-        let value = (!view.payload.is_empty()).then_some(message.as_bytes());
-        self.node.write(RETAINED, view.topic.as_bytes(), value, self.now, self.control);
+        let (key, value) = (view.topic.as_bytes(), (!view.payload.is_empty()).then_some(message.as_bytes()));
+        match at {
+            Some(_) if self.retained_stamp(view.topic) >= at => return (Wait::Over, None),
+            Some(stamp) => {
+                self.control.store.apply(key, stamp, value, Origin::Local);
+                self.node.written(RETAINED, key, stamp, self.control);
+            }
+            None => self.node.write(RETAINED, key, value, self.now, self.control),
+        }
         self.io.storing.push(ticket);
         (Wait::Later, self.control.store.retained.stamp(view.topic))
+    }
+
+    fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
+        self.control.store.retained.stamp(topic)
     }
 
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {

@@ -30,7 +30,8 @@ pub(crate) struct Feed {
     pub has_pubrels: bool,
     /// New messages of QoS 0 pass by the Raft log. They wait here for the older ones before this position.
     pub late_until: u64,
-    pub late: Vec<QueuedMessage>,
+    /// Each with the value that this position had at its arrival.
+    pub late: VecDeque<(u64, QueuedMessage)>,
     pub late_bytes: usize,
 }
 

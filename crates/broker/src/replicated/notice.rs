@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::Contents;
+use consensus::{Contents, NodeKey};
 use mqtt::Message;
 
 use super::admission::{Allowance, FilterSums, Scarcity};
 use super::id_filter::IdFilter;
 use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
+use crate::will::End;
 use crate::{Cause, DropReason, EventKind, OwnedProfile, Selection, SessionChange};
 
 /// Dropped messages that wait to be read for observers, at most. Further ones are only counted.
@@ -22,6 +23,7 @@ pub struct Notices(pub(crate) Vec<Notice>);
 #[derive(Debug)]
 pub(crate) enum Notice {
     Mode(Mode),
+    HasRules3(bool),
     /// `None`: any client id may have a session.
     Ids(Option<[IdFilter; 2]>),
     Scarcity(Scarcity),
@@ -57,13 +59,9 @@ pub(crate) enum Notice {
     Inherits(Address),
     /// The connection has lost its session.
     Displaced(Address, Cause),
-    /// A will for this shard's subscribers in memory. One shard of the cluster also retains it, and gives it to shared groups.
-    Will {
-        message: Message,
-        is_in_charge: bool,
-        /// For the observers of that shard.
-        owner: Option<OwnedProfile>,
-    },
+    Will(Box<LoggedWill>),
+    /// The queue has the will of the client with this hash before this position.
+    QueuedWill(Address, u64, u64),
     Errand(Box<(Errand, Delivery)>),
     /// The work queue of this group has messages. One shard of the cluster also ends it if the group has no members.
     Offer {
@@ -83,6 +81,18 @@ pub(crate) enum Notice {
     RenewWills,
     /// The Raft log has published the will of the connection with this client id and stamp.
     WillPublished(Arc<str>, u64),
+}
+
+/// A will for a shard's subscribers in memory. One shard of the cluster also reports it, and gives it to shared groups.
+#[derive(Debug)]
+pub(crate) struct LoggedWill {
+    pub message: Message,
+    pub end: End,
+    /// Of its connection.
+    pub node: NodeKey,
+    pub is_in_charge: bool,
+    /// For the observers of that shard.
+    pub owner: Option<OwnedProfile>,
 }
 
 /// Something that has happened to a session.
@@ -141,6 +151,7 @@ pub(crate) struct Backlog {
     pub len: u64,
     /// The position behind them.
     pub end: u64,
+    pub has_qos0: bool,
 }
 
 /// The session of a connection, with all messages that the connection has to have.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use cluster::Stamp;
 use config::SessionDurability;
 use consensus::Blob;
 use consensus::codec::{self, Raw};
@@ -21,6 +22,7 @@ use super::request::{
 };
 use super::run;
 use super::switch_back::{Overlap, Step, SwitchBack};
+use super::trail::PublishedWills;
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
@@ -107,8 +109,30 @@ pub(crate) enum Then {
     Attach,
     /// Release the client id of a session that was given back.
     Release(Arc<str>),
+    /// The same after a will, when all nodes have applied it.
+    ReleaseApplied(Arc<str>),
+    /// Read from the connection with this serial number again, when all nodes have applied the batch.
+    Read(u64),
     /// Go on with the move of a session into the Raft log.
     Adopt,
+}
+
+impl Then {
+    /// True if it waits for all nodes.
+    pub fn is_routed(&self) -> bool {
+        matches!(self, Then::Suback { .. } | Then::Adopt | Then::ReleaseApplied(_) | Then::Read(_))
+    }
+}
+
+/// A client id that stays claimed for an unconfirmed batch.
+#[derive(Default)]
+pub(crate) struct Release {
+    /// Of the wait.
+    pub serial: u64,
+    /// The batch leaves a session or a will in the Raft log, which the next connection has to find.
+    pub asks_log: bool,
+    /// The nodes that have asked for the client id.
+    pub requests: Vec<SessionRequest>,
 }
 
 /// The PINGREQ packets of a gateway's client that wait for its next message.
@@ -121,19 +145,23 @@ pub(crate) struct Pings {
     pub count: usize,
 }
 
-/// The wills of the clean sessions, by the slots of their clients.
+/// The wills that go to the Raft log, by the slots of their clients, and those that come from it.
 #[derive(Default)]
 pub(crate) struct WillCopies {
-    /// The Raft log has asked for them.
+    /// The Raft log has asked for those of the clean sessions.
     pub are_wanted: bool,
     pub unsent: BTreeSet<u32>,
     /// The stamps with which they were sent.
     pub stamps: BTreeMap<u32, u64>,
+    pub published: PublishedWills,
+    /// A stamp from the start of this process.
+    pub started: Stamp,
 }
 
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub mode: Mode,
+    pub has_rules_3: bool,
     /// The last change of the mode, or loss of notices.
     pub disturbed_at: Now,
     /// Of the sessions, and of the copies of wills.
@@ -181,12 +209,9 @@ pub(crate) struct Outbox {
     /// By ascending batch: until it is confirmed, and then until all nodes route by it.
     pub waits: VecDeque<Wait>,
     pub unrouted: VecDeque<Wait>,
-    /// Client ids whose sessions were given back in an unconfirmed batch, with the serial number of the wait and the nodes that have asked for them.
-    pub releasing: BTreeMap<Arc<str>, (u64, Vec<SessionRequest>)>,
+    pub releasing: BTreeMap<Arc<str>, Release>,
     /// By the serial number of the connection.
     pub pings: BTreeMap<u64, Pings>,
-    /// Connections whose will a back end has not judged yet.
-    pub open_wills: Vec<(u32, u64)>,
     /// The next slot to look at for sessions in memory that belong in the Raft log, and whether another pass has to follow.
     pub adopting_from: Option<u32>,
     pub has_unadopted: bool,
@@ -215,8 +240,16 @@ impl Outbox {
             let hash = sessions.hash(id);
             sessions.may_contain(hash) || wills.may_contain(hash)
         };
-        self.ids.as_ref().is_none_or(may_contain)
-            || (!self.releasing.is_empty() && self.releasing.contains_key(id))
+        self.ids.as_ref().is_none_or(may_contain) || (!self.releasing.is_empty() && self.is_released(id))
+    }
+
+    /// True if an unconfirmed batch gives the session or the will of a client to the Raft log.
+    pub fn is_released(&self, id: &str) -> bool {
+        self.releasing.get(id).is_some_and(|release| release.asks_log)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.mode == Mode::Ready
     }
 
     /// The time of the next step on the way back into memory.
@@ -254,6 +287,14 @@ impl Outbox {
         let feed = &mut self.attachments.get_mut(slot as usize)?.feed;
         self.fetches.feeds += usize::from(feed.is_none());
         Some(feed.get_or_insert_default())
+    }
+
+    /// Lets live messages wait until the mailbox has those of the Raft log before a position.
+    pub fn hold_live_until(&mut self, slot: u32, end: u64) {
+        if let Some(feed) = self.open_feed(slot) {
+            feed.late_until = feed.late_until.max(end);
+            self.touch(slot);
+        }
     }
 
     pub fn touch(&mut self, slot: u32) {
@@ -311,6 +352,15 @@ impl Outbox {
     #[inline]
     pub fn is_slowed(&self, serial: u64) -> bool {
         !self.slowed.is_empty() && self.slowed.contains_key(&serial)
+    }
+
+    /// Counts a connection as slowed until [`Outbox::resume`].
+    pub fn pause(&mut self, serial: u64) {
+        self.slowed.insert(serial, u64::MAX);
+    }
+
+    pub fn resume(&mut self, serial: u64) {
+        self.slowed.remove(&serial);
     }
 
     pub fn add_weight(&mut self, weight: u64) {
@@ -494,7 +544,7 @@ impl Outbox {
     }
 
     pub fn wait(&mut self, wait: Wait) {
-        self.batch.has_routes |= matches!(wait.then, Then::Suback { .. } | Then::Adopt);
+        self.batch.has_routes |= wait.then.is_routed();
         self.is_urgent = true;
         self.waits.push_back(wait);
     }
@@ -601,11 +651,7 @@ impl Outbox {
             return Some(Now(0));
         }
         let adopts = self.mode == Mode::Ready && (self.has_unadopted || self.adopting_from.is_some());
-        let sweeps = adopts
-            || !self.waits.is_empty()
-            || !self.pings.is_empty()
-            || !self.open_wills.is_empty()
-            || self.has_wills_to_send();
+        let sweeps = adopts || !self.waits.is_empty() || !self.pings.is_empty() || self.has_wills_to_send();
         sweeps.then_some(self.sweep_at).into_iter().chain(self.send_at).chain(self.switch_back_at()).min()
     }
 
@@ -616,6 +662,5 @@ impl Outbox {
         self.sizes.shrink();
         self.waits.shrink();
         self.unrouted.shrink();
-        self.open_wills.shrink();
     }
 }

@@ -109,6 +109,8 @@ pub struct Replica {
     /// As the shards have it: see [`Notice::Unwanted`].
     is_unwanted: bool,
     /// As the shards have it.
+    has_rules_3: bool,
+    /// As the shards have it.
     ids: Option<[IdFilter; 2]>,
     /// An entry with a subscription that another node has and this one has not, and since when.
     behind: Option<(u64, u64)>,
@@ -141,6 +143,7 @@ impl Replica {
             shortages: Shortages::default(),
             rezoning: Rezoning::default(),
             is_unwanted: false,
+            has_rules_3: false,
             ids: None,
             behind: None,
             left_out_since: None,
@@ -152,6 +155,7 @@ impl Replica {
         };
         replica.tell_all(|| Notice::Mode(mode));
         replica.tell_all(|| Notice::Unwanted(false));
+        replica.tell_all(|| Notice::HasRules3(false));
         replica
     }
 
@@ -560,6 +564,10 @@ impl Replica {
         };
         if std::mem::replace(&mut self.mode, mode) != mode {
             self.tell_all(|| Notice::Mode(mode));
+        }
+        let has_rules_3 = self.sessions().has_rules_3();
+        if std::mem::replace(&mut self.has_rules_3, has_rules_3) != has_rules_3 {
+            self.tell_all(|| Notice::HasRules3(has_rules_3));
         }
         if mode == Mode::Off {
             self.group.withdraw();

@@ -119,6 +119,8 @@ pub(crate) enum Extension<'a> {
         attachment: u64,
         received: u64,
     },
+    /// Has each node report when it has applied this entry, as for a new subscription. It needs rules 3.
+    Barrier,
 }
 
 /// The settings of a zone for a queue. A limit of 0 is none.
@@ -204,6 +206,10 @@ pub(crate) enum WillRequest<'a> {
     Published(NodeKey, u64),
     /// The node has just evicted this client. The will of its session becomes a copy, which waits for its whole delay or for any CONNECT.
     Hold(&'a str),
+    /// The same for a client without a session. It needs rules 3, like the next one.
+    Start { id: &'a str, stamp: u64, will: Will },
+    /// Another history has counted a node as lost for so long, and had the sessions that were attached up to this entry. 0: any.
+    Lost { node: NodeKey, for_ms: u64, entry: u64 },
 }
 
 /// The fields are those of [`super::item::Item`].

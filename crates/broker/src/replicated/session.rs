@@ -12,6 +12,7 @@ use super::packed::SessionQueue;
 use super::queue::{Limits, Queue};
 use super::request::{Address, Facts, QueueRules, Rules, Subscription, Terms, Will};
 use crate::client::NEVER;
+use crate::will::End;
 
 /// Milliseconds before the will and the end of a session whose node was lost, at least. The subscribers of that node need them to
 /// connect again.
@@ -136,7 +137,7 @@ impl Session {
 
     pub fn backlog(&self) -> Backlog {
         let queue = self.queue();
-        Backlog { len: queue.backlog.len, end: queue.next }
+        Backlog { len: queue.backlog.len, end: queue.next, has_qos0: queue.backlog.qos0 > 0 }
     }
 
     /// Its bytes in an image, roughly and without its subscriptions and its queue.
@@ -191,6 +192,17 @@ impl Session {
 
     pub fn will_at(&self) -> Option<u64> {
         self.after(self.will.as_ref()?.delay.min(self.rules.expiry))
+    }
+
+    /// True if its will is published so long after the loss of its node.
+    pub fn has_will_due_after_loss(&self, ms: u64) -> bool {
+        let delay = self.will.as_ref().map(|will| u64::from(will.delay.min(self.rules.expiry)) * 1_000);
+        delay.is_some_and(|delay| delay.max(SETTLE_MS) <= ms)
+    }
+
+    /// Gives its will the end of its connection, which is lost.
+    pub fn end_will(&mut self, end: End) {
+        self.will.iter_mut().for_each(|will| end.set_in(&mut will.message.0));
     }
 
     pub fn ends_at(&self) -> Option<u64> {

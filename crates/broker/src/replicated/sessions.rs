@@ -21,7 +21,7 @@ use std::iter::{from_fn, once};
 use std::sync::Arc;
 
 use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
-use mqtt::Message;
+use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
@@ -37,6 +37,7 @@ use super::table::SessionTable;
 use super::walk::{Owner, WorkQueues};
 use crate::routes::shared;
 use crate::subscription::Target;
+use crate::will::End;
 use crate::{Cause, OwnedProfile};
 use queues::{Fill, Loans};
 
@@ -58,7 +59,7 @@ const MEMORY_PER_IMAGE: u64 = 4;
 pub(super) struct Counters {
     /// The number of the last attachment.
     pub attachments: u64,
-    /// The last entry with a new subscription.
+    /// The last entry with a new subscription or a barrier.
     pub subscribed_in: u64,
     /// Of the last entry.
     pub rules: u8,
@@ -86,6 +87,8 @@ struct FanOut {
 /// A will on its way into the queues.
 struct DueWill {
     message: Message,
+    end: End,
+    node: NodeKey,
     address: u64,
     owner: Option<OwnedProfile>,
     fan_out: Option<FanOut>,
@@ -276,17 +279,18 @@ impl Sessions {
                     self.end(slot);
                 }
             }
-            Request::Reset => return self.displace_all(from),
+            Request::Reset => return self.displace_all(from, None),
         }
         self.fan_out.is_none()
     }
 
     /// Returns false if the budget has ended first.
-    fn displace_all(&mut self, node: NodeKey) -> bool {
+    fn displace_all(&mut self, node: NodeKey, end: Option<End>) -> bool {
         while self.deliver_wills() {
             let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
                 return true;
             };
+            end.inspect(|end| self.table[slot].end_will(*end));
             self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
             if !self.has_budget() {
                 break;
@@ -478,11 +482,15 @@ impl Machine for Sessions {
         false
     }
 
-    fn lose(&mut self, node: NodeKey, position: Position) -> bool {
+    fn lose(&mut self, node: NodeKey, heard: Option<u64>, position: Position) -> bool {
         self.at = position;
-        let is_done = self.displace_all(node);
+        let end = heard.map(|unix| End::Silent(Epoch(unix)));
+        let is_done = self.displace_all(node, end);
         if is_done {
-            self.orphan_wills(node);
+            self.orphan_wills(node, end);
+            if self.has_rules_3() {
+                self.delayed.lost.entry(node).or_insert(position.unix);
+            }
             self.delayed.lose(node, position.unix);
         }
         is_done
@@ -541,7 +549,7 @@ impl Machine for Sessions {
     }
 
     fn salvage(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.import_subscriptions(fork).into_iter().chain(self.wills.salvage()).collect()
+        self.import_subscriptions(fork).into_iter().chain(self.salvage_wills(fork.index)).collect()
     }
 
     fn take_work(&mut self) -> Work {

@@ -161,7 +161,8 @@ impl Shard {
     pub(super) fn may_publish_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
         let may = self.is_will_allowed(slot, now);
         if !may && let Some(will) = self.clients[slot].will.clone() {
-            self.dropped(Some(slot), &will.message.view(), DropReason::WillNotAuthorized, fx);
+            let message = mqtt::MessageRef { created: fx.epoch(), ..will.message.view() };
+            self.dropped(Some(slot), &message, DropReason::WillNotAuthorized, fx);
         }
         may
     }

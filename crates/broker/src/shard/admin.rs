@@ -235,7 +235,8 @@ impl Shard {
         for slot in &slots {
             self.stop_client(*slot, Cause::Stopping, now, fx);
         }
-        self.publish_held_wills(fx);
+        self.held_wills.take_back_from(None);
+        self.publish_held_wills(Now(u64::MAX), now, fx);
         // The Raft log must not keep wills that have been published or dropped.
         self.outbox.hurry();
         let end = SessionChange::Terminated(Cause::Stopping.word());
@@ -267,7 +268,8 @@ impl Shard {
 
     /// Ends all connections and sessions, as the node joins or leaves a cluster.
     pub fn wipe(&mut self, now: Now, fx: &mut impl Effects) {
-        self.publish_held_wills(fx);
+        self.held_wills.take_back_from(None);
+        self.publish_held_wills(Now(u64::MAX), now, fx);
         for slot in self.clients.slots() {
             self.stop_client(slot, Cause::Stopping, now, fx);
             if self.clients.contains(slot) {

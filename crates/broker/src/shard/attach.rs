@@ -12,13 +12,10 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
-use crate::event::Profile;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::{Answer, Attached, Mode};
-use crate::replicated::outbox::{Attachment, Then, Unopened};
-use crate::replicated::request::{
-    Address, Attach, Body, Change, Facts, Probe, QueueRules, Request, Rules, Terms, Will,
-};
+use crate::replicated::outbox::{Attachment, Release, Then, Unopened};
+use crate::replicated::request::{Address, Attach, Change, Facts, Probe, QueueRules, Request, Rules, Terms};
 use crate::routes::shared;
 use crate::subscription::Options;
 
@@ -84,9 +81,7 @@ impl Shard {
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
         client.state =
             State::Attaching(Box::new(Attaching { waiting, serial: 0, since: now, window, probe }));
-        if probe == Probe::Session
-            && (self.outbox.wants(client) || self.outbox.releasing.contains_key(&client.id))
-        {
+        if probe == Probe::Session && (self.outbox.wants(client) || self.outbox.is_released(&client.id)) {
             return self.attach(slot, now, fx);
         }
         let address = self.new_address(slot);
@@ -255,9 +250,6 @@ impl Shard {
         }
         let client = &mut self.clients[slot];
         (client.is_replicated, client.info.created_at) = (true, created_at);
-        if client.will.as_ref().is_some_and(|will| will.verdict.is_some()) {
-            self.outbox.open_wills.push((slot, serial));
-        }
         let mut is_announced = false;
         for s in &subscriptions {
             let (group, filter) =
@@ -288,30 +280,6 @@ impl Shard {
         }
     }
 
-    /// The will of a client, if it may be published. The Raft log asks nobody when it is due.
-    pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<Will> {
-        let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
-        let new =
-            self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
-        Some(Will { message: Body(new.unwrap_or(will.message)), delay: will.delay })
-    }
-
-    /// Tells the Raft log of the wills that back ends have judged by now.
-    pub(super) fn log_judged_wills(&mut self, now: Now, fx: &impl Effects) {
-        for (slot, serial) in std::mem::take(&mut self.outbox.open_wills) {
-            if self.outbox.attachment(slot).is_none_or(|attachment| attachment.serial != serial) {
-                continue;
-            }
-            let verdict = self.clients[slot].will.as_ref().and_then(|will| will.verdict.as_ref());
-            if verdict.is_some_and(|verdict| verdict.get().is_none()) {
-                self.outbox.open_wills.push((slot, serial));
-            } else {
-                let will = self.will_for_log(slot, now, fx);
-                self.outbox.change(slot, Change::Will(will));
-            }
-        }
-    }
-
     /// Gives the session of a client back whose connection has ended.
     pub(super) fn detach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let (will, expiry) = (self.will_for_log(slot, now, fx), self.clients[slot].expiry);
@@ -325,7 +293,8 @@ impl Shard {
     /// otherwise a CONNECT on another node could overtake its acknowledgements and its DISCONNECT.
     pub(super) fn leave_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
         let (id, serial) = (Arc::clone(&self.clients[slot].id), self.clients.next_serial());
-        self.outbox.releasing.entry(Arc::clone(&id)).or_default().0 = serial;
+        let release = self.outbox.releasing.entry(Arc::clone(&id)).or_default();
+        (release.serial, release.asks_log) = (serial, true);
         self.wait_for_log(slot, serial, Then::Release(id), now);
         self.remove_client(slot, fx)
     }
@@ -333,13 +302,13 @@ impl Shard {
     /// Tells a node that there is no session in memory, when the Raft log knows what this shard knew of it.
     pub(super) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         match self.outbox.releasing.get_mut(client) {
-            Some((_, requests)) if self.outbox.mode == Mode::Ready => requests.push(request),
+            Some(release) if self.outbox.mode == Mode::Ready => release.requests.push(request),
             _ => request.refuse(client, fx),
         }
     }
 
     pub(super) fn release_claim(&mut self, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
-        let Some((last, requests)) = self.outbox.releasing.get_mut(id) else { return };
+        let Some(Release { serial: last, requests, .. }) = self.outbox.releasing.get_mut(id) else { return };
         requests.drain(..).for_each(|request| request.refuse(id, fx));
         if *last == serial && self.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {
             self.claim(id, None, fx);

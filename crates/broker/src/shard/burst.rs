@@ -6,7 +6,7 @@ use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::deliver::{OUTPUT_HIGH_BYTES, Origin, granted};
-use super::dispatch::Recipients;
+use super::dispatch::{Marks, Recipients};
 use super::{Input, Shard};
 use crate::access::Operation;
 use crate::client::State;
@@ -32,7 +32,7 @@ impl Shard {
         published: &'a Published<'_>,
         message: &MessageRef<'_>,
         input: Input<'a>,
-        targets: &mut Targets,
+        RouteCache { targets, trail, .. }: &mut RouteCache,
         fx: &impl Effects,
     ) -> Option<Burst<'a>> {
         if input.packet == input.bytes.len() || published.qos > QoS::AtLeastOnce || published.retain {
@@ -63,7 +63,10 @@ impl Shard {
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         if is_answered && targets.has_log {
             count_max = count_max.min(self.capacity_in_log(slot, topic, targets));
-        } else if is_behind_others || (targets.has_log && targets.destinations.contains(&Destination::LOG)) {
+        } else if is_behind_others
+            || (targets.has_log
+                && (targets.destinations.contains(&Destination::LOG) || trail.may_have(topic)))
+        {
             return None;
         }
         if is_answered && targets.out_of_reach().next().is_some() {
@@ -127,7 +130,7 @@ impl Shard {
             for payload in burst.payloads() {
                 cache.begin_burst_message(payload);
                 let message = MessageRef { payload, ..*first };
-                recipients = self.dispatch_to(&message, cache, Some(from), None, routes, fx);
+                recipients = self.dispatch_to(&message, cache, Some(from), Marks::default(), routes, fx);
             }
             return recipients;
         }
@@ -208,7 +211,12 @@ impl Shard {
         for (n, payload) in burst.payloads().take(count).enumerate() {
             let message = MessageRef { payload, ..*first.1 };
             cache.begin_burst_message(payload);
-            let origin = Origin { publication: nth(first.0, n), from, is_observed: targets.is_observed };
+            let origin = Origin {
+                publication: nth(first.0, n),
+                from,
+                is_observed: targets.is_observed,
+                is_ordered: false,
+            };
             for target in &single {
                 self.deliver(*target, &message, cache, origin, fx);
             }
@@ -228,7 +236,8 @@ impl Shard {
         if destinations.clone().next().is_none() {
             return;
         }
-        let head = Head { publication, reach: Reach::Everyone, retained: None, is_burst: true };
+        let head =
+            Head { publication, reach: Reach::Everyone, retained: None, is_burst: true, is_ordered: false };
         let mut bytes = std::mem::take(&mut self.buffers.frame);
         frame::begin(&mut bytes, head);
         // The payload is at the end of an encoded message, so the burst can follow the head.
@@ -261,7 +270,7 @@ impl Shard {
             && options.identifier == 0
             && !client.zone.upgrade_qos
             && client.arriving.is_none()
-            && !client.mailbox.has_qos0();
+            && !client.mailbox.may_hold_qos0();
         let State::Connected { conn, session } = &mut client.state else { return false };
         if !is_plain {
             return false;

@@ -231,6 +231,9 @@ impl Shard {
         self.clients.connected += 1;
         self.note_will(slot);
         self.note_return(slot, fx);
+        if self.outbox.wills.published.contains(&self.clients[slot].id, now) {
+            self.read_when_applied(slot, now, fx);
+        }
         self.count_accepted(pending);
         self.report_connected(slot, pending, is_present, fx);
         self.pump(slot, fx);

@@ -6,6 +6,7 @@ use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
+use super::order::holds_qos0;
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::Effects;
@@ -33,6 +34,8 @@ pub(super) struct Origin {
     pub(super) from: Option<u32>,
     /// Observers may want its events.
     pub(super) is_observed: bool,
+    /// See [`Head::is_ordered`].
+    pub(super) is_ordered: bool,
 }
 
 /// The subscription through which a session gets a message.
@@ -43,6 +46,7 @@ struct Via {
     /// The tag of the shared group, of which no other member gets the message; 0: a plain subscription.
     group: u32,
     is_observed: bool,
+    is_ordered: bool,
 }
 
 impl Shard {
@@ -53,7 +57,7 @@ impl Shard {
         target: Target,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
-        Origin { publication, from, is_observed }: Origin,
+        Origin { publication, from, is_observed, is_ordered }: Origin,
         fx: &mut impl Effects,
     ) {
         let slot = target.session();
@@ -62,7 +66,14 @@ impl Shard {
             return self.dropped(Some(slot), message, DropReason::NoLocal, fx);
         }
         options.retain_as_published &= message.retain;
-        self.hand_over(slot, options, Via { publication, group: 0, is_observed }, message, cache, fx);
+        self.hand_over(
+            slot,
+            options,
+            Via { publication, group: 0, is_observed, is_ordered },
+            message,
+            cache,
+            fx,
+        );
     }
 
     /// True if the client has published the message itself.
@@ -102,7 +113,7 @@ impl Shard {
         let mut options = member.options();
         options.retain_as_published &= message.retain;
         let is_observed = self.wants(EventKind::Delivered) || self.wants(EventKind::Queued);
-        let via = Via { publication: head.publication, group: tag, is_observed };
+        let via = Via { publication: head.publication, group: tag, is_observed, is_ordered: false };
         self.hand_over(member.session(), options, via, message, cache, fx);
     }
 
@@ -134,16 +145,17 @@ impl Shard {
             let publication = if via.group == 0 { via.publication } else { Publication::default() };
             return self.deliver_to_feature(slot, publication, message, fx);
         };
-        options.qos = granted(options.qos, message.qos, &client.zone);
-        if options.qos > 0 && client.is_replicated {
+        let wanted = options.qos;
+        options.qos = granted(wanted, message.qos, &client.zone);
+        if client.is_replicated && (options.qos > 0 || (via.is_ordered && wanted > 0)) {
             // It comes through the Raft log.
-            if self.outbox.holds_live_copies() {
+            if self.outbox.holds_live_copies() && options.qos > 0 {
                 self.hold_live_copy(slot, options, message, cache);
             }
             return;
         }
         self.stats.messages_delivered += 1;
-        let Via { publication, group, is_observed } = via;
+        let Via { publication, group, is_observed, is_ordered } = via;
         if group == 0 && !self.dedup.is_new(slot, publication, options.qos) {
             return;
         }
@@ -152,13 +164,16 @@ impl Shard {
         {
             let epoch = fx.epoch();
             let out = fx.out(*conn);
-            let is_next =
-                if options.qos == 0 { !client.mailbox.has_qos0() } else { client.mailbox.is_empty() };
             let is_slow = out.len() > OUTPUT_HIGH_BYTES;
             if is_slow && options.qos == 0 {
                 client.mailbox.count_dropped();
                 return self.dropped(Some(slot), message, DropReason::SlowReader, fx);
             }
+            let is_next = match options.qos {
+                0 if !client.mailbox.may_hold_qos0() => true,
+                0 => !holds_qos0(&client.mailbox, &mut self.outbox, slot, message),
+                _ => client.mailbox.is_empty(),
+            };
             if is_next && !is_slow && (options.qos == 0 || session.has_capacity()) {
                 let is_plain = options.qos == 0 && options.identifier == 0;
                 if is_plain
@@ -198,9 +213,12 @@ impl Shard {
         if is_observed {
             self.report_queued(slot, message, options.qos, fx);
         }
-        let message = cache.shared_message(message).clone();
-        let queued = QueuedMessage { publication, ..QueuedMessage::new(message, options, group) };
-        self.hold(slot, queued, fx);
+        let queued = QueuedMessage::new(cache.shared_message(message).clone(), options, group);
+        let client = &mut self.clients[slot];
+        if is_ordered && options.qos > 0 && client.arriving.is_none() && client.is_here() {
+            client.mailbox.note_will(&queued);
+        }
+        self.hold(slot, QueuedMessage { publication, ..queued }, fx);
     }
 
     /// Keeps a message for a session that cannot take it now, or that is in transit to or from another node.

@@ -26,6 +26,14 @@ const SHARED_BYTES_MIN: usize = 2 << 10;
 /// Picks of group members at other destinations: the destination, the position of the group, and the member.
 pub(super) type RemotePicks = SmallVec<[(Destination, usize, Pick); 4]>;
 
+/// The facts about a message that travel with it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Marks {
+    /// Its stamp, if it is retained.
+    pub(super) retained: Option<Stamp>,
+    pub(super) is_will: bool,
+}
+
 /// The recipients of a message.
 #[derive(Default)]
 pub(super) struct Recipients {
@@ -57,14 +65,13 @@ impl Recipients {
 }
 
 impl Shard {
-    /// Gives a message to all subscribers of its topic but the client `from`, which gets it after the answer. `retained`: the
-    /// stamp of the message if it is retained.
+    /// Gives a message to all subscribers of its topic but the client `from`, which gets it after the answer.
     pub(super) fn dispatch(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         from: Option<u32>,
-        retained: Option<Stamp>,
+        marks: Marks,
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> Recipients {
@@ -73,7 +80,7 @@ impl Shard {
         let mut observed = Observed::Done;
         if targets.is_observed {
             let has_follow_ups;
-            (observed, has_follow_ups) = self.observe_published(from, message, retained.is_some(), fx);
+            (observed, has_follow_ups) = self.observe_published(from, message, marks.retained.is_some(), fx);
             if observed == Observed::Refused {
                 return Recipients { observed, ..Recipients::default() };
             } else if has_follow_ups {
@@ -88,7 +95,7 @@ impl Shard {
             self.dropped(from, message, DropReason::NoSubscribers, fx);
             return Recipients { observed, ..Recipients::default() };
         }
-        Recipients { observed, ..self.dispatch_to(message, cache, from, retained, routes, fx) }
+        Recipients { observed, ..self.dispatch_to(message, cache, from, marks, routes, fx) }
     }
 
     /// Gives a message to targets that were looked up already. There is at least one.
@@ -97,10 +104,17 @@ impl Shard {
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         from: Option<u32>,
-        retained: Option<Stamp>,
+        Marks { retained, is_will }: Marks,
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> Recipients {
+        let is_ordered = match from {
+            Some(_) => routes.targets.has_log && self.follows_trail(message, &mut routes.trail),
+            None => {
+                is_will
+                    && (message.qos > QoS::AtMostOnce || (routes.targets.has_log && self.may_order(message)))
+            }
+        };
         let targets = &routes.targets;
         let publication = self.publications.next();
         cache.expect_receivers(targets.own.len());
@@ -108,7 +122,7 @@ impl Shard {
         let absent = if message.qos > QoS::AtMostOnce { targets.absent.len() } else { 0 };
         let count = targets.own.len() + targets.destinations.len() + absent;
         let mut recipients = Recipients { count, ..Recipients::default() };
-        let origin = Origin { publication, from, is_observed: targets.is_observed };
+        let origin = Origin { publication, from, is_observed: targets.is_observed, is_ordered };
         for target in &targets.own {
             if from.is_some_and(|slot| target.is_session(slot)) {
                 recipients.include_publisher = true;
@@ -116,8 +130,10 @@ impl Shard {
                 self.deliver(*target, message, cache, origin, fx);
             }
         }
-        if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 {
-            let head = Head { publication, reach: Reach::Everyone, retained, is_burst: false };
+        // The publisher gets its own copy later.
+        routes.trail.is_last_ordered = is_ordered;
+        if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 || is_ordered {
+            let head = Head { publication, reach: Reach::Everyone, retained, is_burst: false, is_ordered };
             recipients.count += self.dispatch_further(message, head, cache, routes, fx);
         }
         recipients
@@ -136,6 +152,7 @@ impl Shard {
             targets: Targets { destinations, absent, groups, is_observed, .. },
             picks: last_picks,
             token,
+            ..
         } = routes;
         let (mut picks, mut members) = (RemotePicks::new(), 0);
         for (n, group) in groups.iter().enumerate() {
@@ -169,8 +186,12 @@ impl Shard {
             }
             picks.iter().for_each(|(to, ..)| report_forwarded(message, &[*to], NextHop::Peer, fx));
         }
-        if absent.is_empty() || message.qos == QoS::AtMostOnce {
+        if absent.is_empty() || (message.qos == QoS::AtMostOnce && !head.is_ordered) {
             self.send_frames((message, cache), head, destinations, groups, &picks, fx);
+        } else if message.qos == QoS::AtMostOnce {
+            let log = absent.iter().filter(|destination| destination.is_log());
+            let all: SmallVec<[Destination; 8]> = destinations.iter().chain(log).copied().collect();
+            self.send_frames((message, cache), head, &all, groups, &picks, fx);
         } else {
             let all: SmallVec<[Destination; 8]> = destinations.iter().chain(&*absent).copied().collect();
             self.send_frames((message, cache), head, &all, groups, &picks, fx);

@@ -1,15 +1,14 @@
 //! The end of connections and sessions, the will, and timeouts.
 
 use mqtt::packet::{Disconnect, Packet};
-use mqtt::{MessageRef, Now, Reason};
+use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::replicate::forget_unlogged;
-use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
+use crate::client::{Client, ConnId, Disconnected, LeavingStep, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::event::{Cause, Event, EventKind, Profile, SessionChange};
-use crate::profile::OwnedProfile;
 use crate::replicated::request::Change;
 
 impl Shard {
@@ -121,6 +120,9 @@ impl Shard {
         self.stats.client_disconnected += 1;
         forget_unlogged(&mut self.clients[slot], &self.outbox.waits);
         self.remove_will_copy(slot);
+        if self.clients[slot].will.is_some() {
+            self.end_will(slot, fx);
+        }
         self.follow_zone_expiry(slot, now, fx);
         let client = &mut self.clients[slot];
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
@@ -225,26 +227,14 @@ impl Shard {
             let may_publish = self.may_publish_will(slot, now, fx);
             let will = self.clients[slot].will.take();
             if let Some(will) = will.filter(|_| may_publish) {
-                self.publish_will(&will, self.observed_owner(&will, &self.clients[slot]), fx);
+                let client = &self.clients[slot];
+                self.publish_will(&will, &client.id.clone(), self.observed_owner(&will, client), now, fx);
             }
         }
         let State::Disconnected(kept) = &self.clients[slot].state else { return };
         if kept.ends_at.is_some_and(|at| at <= now) {
             self.end_session(slot, end, now, fx);
         }
-    }
-
-    /// Publishes a will. Its message is created now, and its expiry counts from here. [MQTT-3.1.3-9]
-    pub(super) fn publish_will(&mut self, will: &Will, owner: Option<OwnedProfile>, fx: &mut impl Effects) {
-        let message = MessageRef { created: fx.epoch(), ..will.message.view() };
-        self.source.will_of = owner;
-        self.publish_local(&message, fx);
-        self.source.will_of = None;
-    }
-
-    /// A copy of a client for the events of its will, if an observer may want them.
-    pub(super) fn observed_owner(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
-        self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::of(client))
     }
 
     /// Ends a session as its client wants a new one, or has a newer one.
@@ -264,7 +254,6 @@ impl Shard {
         let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
         let may_publish_will = self.may_publish_will(slot, now, fx);
         let mut client = self.remove_client(slot, fx);
-        self.claim(&client.id, None, fx);
         if self.registry.end_older_later(&client.id, client.stamp) {
             self.report_ended(&client, fx);
         }
@@ -273,7 +262,10 @@ impl Shard {
             arriving.abandon(&client.id, client.stamp, fx);
         }
         if let Some(will) = client.will.as_ref().filter(|_| may_publish_will) {
-            self.publish_will(will, self.observed_owner(will, &client), fx);
+            self.publish_will(will, &client.id, self.observed_owner(will, &client), now, fx);
+        }
+        if self.outbox.releasing.is_empty() || !self.outbox.releasing.contains_key(&client.id) {
+            self.claim(&client.id, None, fx);
         }
         if self.wants(EventKind::Session) && client.is_here() {
             fx.event(Event::Session { client: Profile(&client), change: end });

@@ -1,23 +1,17 @@
 //! Eviction: the node sends connected clients to other nodes, and gives them time to arrive before their wills are published.
 //!
 //! A session that its client will resume keeps the will, with a longer delay. Any other session ends at the latest with the next
-//! CONNECT, which would publish the will. So [`crate::held_wills`] keeps that will until a node claims the client id again. The Raft log
-//! does the same for replicated sessions.
+//! CONNECT, which would publish the will. So that will waits outside the session, until a node claims the client id again.
 
 use std::sync::Arc;
 
-use cluster::Stamp;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::client::{Client, State, Will};
+use crate::client::State;
 use crate::effects::Effects;
 use crate::event::Cause;
-use crate::held_wills::HeldWill;
-use crate::migration::HandoffMessage;
 use crate::replicated::request::{Extension, WillRequest};
-use crate::routes::Destination;
-use crate::session_log::{Header, encode_header};
 
 /// The terms on which clients are sent away.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +83,7 @@ impl Shard {
         // A replicated session without an expiry ends together with its connection.
         let is_for_log = client.is_replicated && client.expiry > 0;
         if holds_will && !is_for_log {
-            self.hold_will(slot, now);
+            self.hold_will(slot, now, fx);
         }
         let (reason, cause) = match eviction.is_stop {
             true => (Reason::ServerShuttingDown, Cause::Stopping),
@@ -105,15 +99,6 @@ impl Shard {
         }
     }
 
-    fn hold_will(&mut self, slot: u32, now: Now) {
-        let (client, mut header) = (&mut self.clients[slot], Vec::new());
-        encode_header(client, &mut header);
-        let Some(will) = client.will.take() else { return };
-        let due_at = now.plus(u64::from(will.delay) * 1_000);
-        self.held_wills
-            .insert(Arc::clone(&client.id), HeldWill { stamp: client.stamp, due_at, header: header.into() });
-    }
-
     /// Notes a new connection, which may be that of an evicted client.
     #[inline]
     pub(super) fn note_return(&mut self, slot: u32, fx: &mut impl Effects) {
@@ -122,65 +107,5 @@ impl Shard {
             let id = Arc::clone(&self.clients[slot].id);
             self.cancel_held_will(&id, self.clients[slot].stamp, fx);
         }
-    }
-
-    pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        // The connection may be over when the will reaches the peer, which then finds no claim.
-        if let Some(peer) = self.held_wills.cancel(client, claim) {
-            HandoffMessage::WillCancelled(claim).send(peer, client, fx);
-        }
-    }
-
-    /// Sends some held wills to one of these peers, as this node stops. A will counts as held until the peer has confirmed it.
-    pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
-        let Some(&to) = recipients.get(self.rng.next() as usize % recipients.len().max(1)) else { return };
-        while let Some((client, will)) = self.held_wills.send_next(to) {
-            HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }
-                .send(to, client, fx);
-        }
-    }
-
-    pub(super) fn will_offered(
-        &mut self,
-        from: Destination,
-        client: &str,
-        header: &[u8],
-        due_at: Now,
-        fx: &mut impl Effects,
-    ) {
-        let Some(Header { stamp, .. }) = Header::decode(header) else {
-            self.stats.frames_bad += 1;
-            return;
-        };
-        let is_taken = self.takes_offer(header.len() as u64, fx) && !self.held_wills.is_full();
-        if is_taken {
-            self.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
-            let own = self.clients.find(client).map(|slot| self.clients[slot].stamp);
-            if let Some(claim) = own.max(self.registry.owner(client).map(|(_, claim)| claim)) {
-                self.cancel_held_will(client, claim, fx);
-            }
-        }
-        HandoffMessage::WillAnswer { is_taken }.send(from, client, fx);
-    }
-
-    pub(super) fn publish_due_wills(&mut self, now: Now, fx: &mut impl Effects) {
-        while let Some((client, will)) = self.held_wills.take_due(now) {
-            self.publish_held_will(&client, &will, fx);
-        }
-    }
-
-    /// Publishes all held wills, as no node would do so later.
-    pub(super) fn publish_held_wills(&mut self, fx: &mut impl Effects) {
-        for (client, will) in self.held_wills.take_all() {
-            self.publish_held_will(&client, &will, fx);
-        }
-    }
-
-    fn publish_held_will(&mut self, client: &str, held: &HeldWill, fx: &mut impl Effects) {
-        let Some(mut header) = Header::decode(&held.header) else { return };
-        let Some((message, delay)) = header.will.take() else { return };
-        let owner = Client::stored(client.to_owned(), &header, self.settings.zone(&header.zone));
-        let will = Will { message, delay, verdict: None };
-        self.publish_will(&will, self.observed_owner(&will, &owner), fx);
     }
 }

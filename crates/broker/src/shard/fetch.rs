@@ -59,6 +59,9 @@ impl Shard {
             return self.accept_logged(slot, next, fx);
         }
         if let Some(feed) = self.outbox.open_feed(slot) {
+            if next.item.qos() == 0 && next.item.group == 0 {
+                feed.late_until = feed.late_until.max(next.item.position + 1);
+            }
             feed.unread.push_back(next);
         }
         self.outbox.touch(slot);
@@ -67,6 +70,9 @@ impl Shard {
     pub(super) fn note_backlog(&mut self, slot: u32, serial: u64, backlog: Backlog) {
         if let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) {
             attachment.backlog = backlog;
+            if backlog.has_qos0 {
+                self.outbox.hold_live_until(slot, backlog.end);
+            }
             self.outbox.touch(slot);
             self.outbox.hurry();
         } else if let Some(unopened) = self.outbox.unopened.get_mut(&serial) {
@@ -93,14 +99,21 @@ impl Shard {
         let (mut fed, backlog, serial, mut feed) =
             (attachment.received, attachment.backlog, attachment.serial, attachment.feed.take());
         if let Some(feed) = &mut feed {
-            while self.feed_next(slot, feed, fx) {}
+            let end = if backlog.len == 0 { u64::MAX } else { fed };
+            let next = |feed: &Feed| feed.unread.front().map_or(end, |first| first.item.position);
+            loop {
+                let next = next(feed);
+                while let Some((_, queued)) = feed.late.pop_front_if(|(until, _)| *until <= next) {
+                    feed.late_bytes -= late_bytes(&queued);
+                    self.accept_waited(slot, queued, fx);
+                }
+                if !self.feed_next(slot, feed, fx) {
+                    break;
+                }
+            }
             fed = feed.unread.front().map_or(fed, |first| first.item.position);
-            if feed.late_until > 0 && (fed >= feed.late_until || (feed.unread.is_empty() && backlog.len == 0))
-            {
+            if (1..=next(feed)).contains(&feed.late_until) {
                 feed.late_until = 0;
-                std::mem::take(&mut feed.late)
-                    .into_iter()
-                    .for_each(|queued| self.accept_waited(slot, queued, fx));
                 // Retained messages have waited too.
                 self.clients[slot].mailbox.set_elsewhere(0, false);
                 self.pump_mailbox(slot, fx);
@@ -233,8 +246,9 @@ impl Shard {
         match self.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
             None if bytes < RANKED_BYTES + LATE_BYTES_MAX => self.enqueue(slot, queued, fx),
             Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
-                feed.late_bytes += size_of::<QueuedMessage>() + queued.message.as_bytes().len();
-                feed.late.push(queued);
+                feed.late_bytes += late_bytes(&queued);
+                feed.late.push_back((feed.late_until, queued));
+                self.feed_touched(fx);
             }
             _ => self.dropped(Some(slot), &queued.message.view(), DropReason::SlowReader, fx),
         }
@@ -325,6 +339,10 @@ impl Shard {
         }
         self.start_fetches();
     }
+}
+
+fn late_bytes(queued: &QueuedMessage) -> usize {
+    size_of::<QueuedMessage>() + queued.message.as_bytes().len()
 }
 
 impl Delivery {

@@ -81,7 +81,8 @@ impl Shard {
                     fx.retained_by_peer(cache.shared_message_from(&canonical), stamp);
                 }
             }
-            let origin = Origin { publication, from: None, is_observed: routes.targets.is_observed };
+            let (is_observed, is_ordered) = (routes.targets.is_observed, frame.head.is_ordered);
+            let origin = Origin { publication, from: None, is_observed, is_ordered };
             for target in own {
                 self.deliver(*target, &message, &mut cache, origin, fx);
             }

@@ -11,13 +11,14 @@ use mqtt::{MessageRef, Now, Packet, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
 use crate::access::{Operation, Verdict, Verdicts};
-use crate::client::{Client, ConnId, State, Will};
+use crate::client::{Client, ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::event::{Cause, Event, Profile};
 use crate::replicated::notice::Mode;
 use crate::replicated::outbox::Pings;
 use crate::replicated::request::Change;
+use crate::will::Will;
 
 impl Shard {
     /// Takes a request of a gateway, under the same conditions as [`Shard::packet`]. It ends the connection of any other client.

@@ -192,6 +192,10 @@ impl Shard {
             }
             (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.answered(client, from, is_taken),
             (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
+            (HandoffMessage::WillPublished(claim), Some(slot)) if self.clients[slot].stamp == claim => {
+                self.will_was_published(slot, now, fx)
+            }
+            (HandoffMessage::WillPublished(_), _) => {}
             (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
         }
     }

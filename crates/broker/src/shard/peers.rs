@@ -19,6 +19,11 @@ const RELEASED_MS: u64 = 1_000;
 const SUPERSEDED_MS: u64 = 60_000;
 
 impl Shard {
+    /// True if this node or a reachable peer has the client id.
+    pub fn is_claimed(&self, id: &str) -> bool {
+        self.clients.find(id).is_some() || self.registry.owner(id).is_some()
+    }
+
     /// A peer has claimed a client id whose home is this shard.
     pub fn peer_claim(
         &mut self,
@@ -30,6 +35,7 @@ impl Shard {
     ) {
         self.registry.claim(peer, client, stamp);
         self.cancel_held_will(client, stamp, fx);
+        self.reconcile_wills(peer, client, stamp, fx);
         self.yield_to(client, stamp, now, fx);
     }
 
@@ -51,7 +57,7 @@ impl Shard {
     /// repeated; it does no harm if the peer has got them.
     pub fn peer_interrupted(&mut self, peer: Destination, fx: &mut impl Effects) {
         self.pushes.give_up_on(peer);
-        self.held_wills.take_back_from(peer);
+        self.held_wills.take_back_from(Some(peer));
         for (_, client) in self.clients.iter() {
             if let State::Fetching(fetching) = &client.state
                 && fetching.from == peer
@@ -72,7 +78,7 @@ impl Shard {
     pub fn peer_masked(&mut self, peer: Destination, absence: Absence, now: Now, fx: &mut impl Effects) {
         self.registry.mask(peer, absence);
         self.pushes.give_up_on(peer);
-        self.held_wills.take_back_from(peer);
+        self.held_wills.take_back_from(Some(peer));
         self.note_cut(now);
         for slot in self.clients.slots() {
             if absence == Absence::OutOfReach && self.clients.contains(slot) {
@@ -103,12 +109,13 @@ impl Shard {
 
     /// A peer can be reached again: its claims count. Sessions here give way to newer ones there.
     pub fn peer_unmasked(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        for (client, stamp) in self.registry.unmask(peer) {
+        for (client, stamp) in self.registry.unmask(peer, fx.stamp()) {
             if let Some(ended) = self.registry.take_ended_since(&client, stamp) {
                 // The client's last session has ended here: the older one has to end too.
                 let message = HandoffMessage::Ask { discard: true, stamp: ended };
                 fx.send_handoff(peer, &client, &message.encode(&client, self.rng.next()));
             }
+            self.reconcile_wills(peer, &client, stamp, fx);
             self.yield_to(&client, stamp, now, fx);
         }
         self.note_cut(now);

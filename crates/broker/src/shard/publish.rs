@@ -7,7 +7,7 @@ use mqtt::session::{AckTicket, EncodeCache, Published};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::Origin;
-use super::dispatch::Observed;
+use super::dispatch::{Marks, Observed};
 use super::{Input, Shard};
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
@@ -15,7 +15,9 @@ use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure, Ticket, Wait};
 use crate::event::{Event, EventKind, Interception, Profile};
-use crate::targets::{RouteCache, Targets};
+use crate::replicated::trail::Trail;
+use crate::targets::RouteCache;
+use crate::will::End;
 
 /// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
 pub(super) const SPARED_MAX: u8 = 32;
@@ -71,7 +73,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let (mut publisher, client) = match client.publisher.take() {
             Some(publisher) => (publisher, &*client),
-            None => (self.new_publisher(slot), &self.clients[slot]),
+            None => (self.new_publisher(slot, fx), &self.clients[slot]),
         };
         let PublisherCache { client_id, routes } = &mut *publisher;
         let mut mounted = String::new();
@@ -121,7 +123,7 @@ impl Shard {
 
     /// Devices of gateways are many and mostly idle, so only some keep their cache. Choices in shared groups always stay.
     #[cold]
-    fn new_publisher(&mut self, slot: u32) -> Box<PublisherCache> {
+    fn new_publisher(&mut self, slot: u32, fx: &impl Effects) -> Box<PublisherCache> {
         if self.clients[slot].info.listener.gateway.is_some() {
             if self.gateway_publishers.len() == GATEWAY_PUBLISHERS_MAX
                 && let Some(oldest) =
@@ -131,7 +133,10 @@ impl Shard {
             }
             self.gateway_publishers.push_back(slot);
         }
-        let routes = RouteCache { token: self.rng.next(), ..RouteCache::default() };
+        let mut routes = RouteCache { token: self.rng.next(), ..RouteCache::default() };
+        if self.outbox.releasing.get(&self.clients[slot].id).is_some_and(|release| !release.asks_log) {
+            routes.trail = Trail::of_will(self.outbox.latest_batch(), fx.epoch());
+        }
         Box::new(PublisherCache { client_id: self.clients[slot].acting_id().clone(), routes })
     }
 
@@ -241,17 +246,20 @@ impl Shard {
     ) -> usize {
         let mut cache = self.take_cache();
         let (ticket, retained) =
-            if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
-        let burst = self.burst_of(slot, published, message, input, &mut routes.targets, fx);
+            if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
+        let burst = self.burst_of(slot, published, message, input, routes, fx);
         let staged = self.outbox.staged_count;
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
-            None => self.dispatch(message, &mut cache, Some(slot), retained, routes, fx),
+            None => {
+                self.dispatch(message, &mut cache, Some(slot), Marks { retained, is_will: false }, routes, fx)
+            }
         };
         if let Some(burst) = &burst
             && message.qos > QoS::AtMostOnce
             && routes.targets.has_log
         {
+            routes.trail.note(message, self.outbox.next_batch());
             self.log_burst(slot, published.ticket, burst, message, now, fx);
         } else if published.ticket.qos() > QoS::AtMostOnce && recipients.observed != Observed::Done {
             self.answer_observed(slot, published.ticket, &recipients, ticket, staged, now, fx);
@@ -270,7 +278,10 @@ impl Shard {
         }
         // The client gets its own message after the answer.
         if recipients.include_publisher {
-            self.deliver_to_publisher(slot, &routes.targets, message, &mut cache, fx);
+            self.deliver_to_publisher(slot, routes, message, &mut cache, fx);
+        }
+        if routes.trail.has_ended {
+            self.end_trail(slot, &mut routes.trail, now, fx);
         }
         self.targets.keep_many(&mut routes.targets);
         self.buffers.encode_cache = Some(cache);
@@ -282,7 +293,7 @@ impl Shard {
     pub(super) fn deliver_to_publisher(
         &mut self,
         slot: u32,
-        targets: &Targets,
+        RouteCache { targets, trail, .. }: &RouteCache,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
@@ -291,23 +302,29 @@ impl Shard {
             publication: self.publications.last(),
             from: Some(slot),
             is_observed: targets.is_observed,
+            is_ordered: trail.is_last_ordered,
         };
         for target in targets.own.iter().filter(|t| t.is_session(slot)) {
             self.deliver(*target, message, cache, origin, fx);
         }
     }
 
-    /// Publishes a message that does not come from a client's connection: `$SYS`, a will, an operator's or a delayed message.
+    /// Publishes a message that does not come from a client's connection: `$SYS`, an operator's or a delayed message.
     /// It is retained if it says so.
     pub fn publish_local(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        self.publish_own(message, None, fx);
+    }
+
+    /// The same for any message of the node. Only a will has an `end`.
+    pub(super) fn publish_own(&mut self, message: &MessageRef<'_>, end: Option<End>, fx: &mut impl Effects) {
         let will_of = self.source.client_of(message);
         let Ok(new) = self.rewritten_message(will_of, message, fx) else {
             return self.dropped(None, message, DropReason::InvalidTopic, fx);
         };
         let message = &new.as_ref().map_or(*message, Message::view);
-        if !will_of.is_some_and(|client| self.postpone(client, None, message, fx)) {
+        if !will_of.is_some_and(|client| self.postpone(client, None, end, message, fx)) {
             self.skip_review(message, fx);
-            self.publish_rewritten(message, fx);
+            self.publish_rewritten(message, end, fx);
         }
     }
 
@@ -315,18 +332,20 @@ impl Shard {
     pub(super) fn publish_rewritten(
         &mut self,
         message: &MessageRef<'_>,
+        end: Option<End>,
         fx: &mut impl Effects,
     ) -> Option<Ticket> {
         if self.is_delayed(message.topic) {
             return self.delay(None, message, fx).1;
         }
         let mut cache = self.take_cache();
+        let at = end.and_then(|end| self.will_stamp(message, end, fx));
         let (ticket, retained) =
-            if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
+            if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         routes.token = self.rng.next();
-        self.dispatch(message, &mut cache, None, retained, &mut routes, fx);
+        self.dispatch(message, &mut cache, None, Marks { retained, is_will: end.is_some() }, &mut routes, fx);
         self.targets.relayed = Some(routes);
         self.buffers.encode_cache = Some(cache);
         ticket
@@ -337,6 +356,7 @@ impl Shard {
     pub(super) fn retain(
         &mut self,
         message: &MessageRef<'_>,
+        at: Option<Stamp>,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) -> (Option<Ticket>, Option<Stamp>) {
@@ -345,7 +365,7 @@ impl Shard {
         }
         self.stats.messages_retained += 1;
         let ticket = self.tickets.hold(None);
-        let (wait, stamp) = fx.retain(cache.shared_message(message), ticket);
+        let (wait, stamp) = fx.retain(cache.shared_message(message), at, ticket);
         if wait == Wait::Over {
             self.tickets.cancel(ticket);
         }

@@ -40,7 +40,13 @@ impl Shard {
             return self.keep_for_group(key, candidate.destination, message.clone(), fx);
         }
         let publication = self.publications.next();
-        let head = Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
+        let head = Head {
+            publication,
+            reach: Reach::Picks(hops_left),
+            retained: None,
+            is_burst: false,
+            is_ordered: false,
+        };
         let mut cache = EncodeCache::with_message(message.clone());
         match candidate.own {
             Some(own) => {

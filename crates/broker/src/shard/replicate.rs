@@ -6,7 +6,6 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::session::{AckTicket, Burst, Request, Session};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
-use super::deliver::Origin;
 use super::events::report_of_log;
 use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
@@ -14,15 +13,13 @@ use crate::client::{Client, State};
 use crate::drops::DropReason;
 use crate::effects::{Effects, Extent, Ticket};
 use crate::event::Cause;
-use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
-use crate::groups::shared_key;
+use crate::frame::{self, Head, Reach};
 use crate::pending::Pending;
 use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::packet_id;
 use crate::replicated::request::{self, Address, Change, Extension, Publisher};
 use crate::replicated::{Batch, Notices};
-use crate::routes::Destination;
 use crate::subscription::Subscription;
 use crate::targets::Targets;
 
@@ -38,7 +35,13 @@ impl Shard {
     pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
         for notice in notices.0 {
             match notice {
-                Notice::Mode(mode) => (self.outbox.mode, self.outbox.disturbed_at) = (mode, now),
+                Notice::Mode(mode) => {
+                    (self.outbox.mode, self.outbox.disturbed_at) = (mode, now);
+                    if self.outbox.wills.started == Default::default() {
+                        self.outbox.wills.started = fx.stamp();
+                    }
+                }
+                Notice::HasRules3(has_rules_3) => self.outbox.has_rules_3 = has_rules_3,
                 Notice::Scarcity(scarcity) => self.outbox.scarcity = scarcity,
                 Notice::Weights(weights) => self.outbox.weights = weights,
                 Notice::Allowance(allowance) => self.outbox.allowance = allowance,
@@ -79,11 +82,12 @@ impl Shard {
                         self.dismiss(to.slot, reason, cause, now, fx);
                     }
                 }
-                Notice::Will { message, is_in_charge, owner } => {
-                    self.source.will_of = owner;
-                    self.deliver_will(&message, is_in_charge, fx);
+                Notice::Will(mut will) => {
+                    self.source.will_of = will.owner.take();
+                    self.deliver_will(*will, now, fx);
                     self.source.will_of = None;
                 }
+                Notice::QueuedWill(to, client, end) => self.note_queued_will(to, client, end),
                 Notice::Event(client, event) => report_of_log(client.view(), &event, fx),
                 Notice::Backlog(to, backlog) => self.note_backlog(to.slot, to.serial, backlog),
                 Notice::Moved(to, end) => self.note_moved(to.slot, to.serial, end),
@@ -98,7 +102,12 @@ impl Shard {
                 Notice::Count(Counted::Terminated) => self.stats.session_terminated += 1,
                 Notice::Errand(errand) => self.take_errand(errand.0, errand.1, fx),
                 Notice::RenewWills => self.renew_wills(),
-                Notice::WillPublished(id, stamp) => self.will_was_published(&id, stamp, now, fx),
+                Notice::WillPublished(id, stamp) => {
+                    let is_copy = |slot: &u32| self.outbox.wills.stamps.get(slot) == Some(&stamp);
+                    if let Some(slot) = self.clients.find(&id).filter(is_copy) {
+                        self.will_was_published(slot, now, fx);
+                    }
+                }
                 Notice::Offer { key, is_in_charge } => {
                     self.take_work(&key, fx);
                     if is_in_charge {
@@ -128,7 +137,7 @@ impl Shard {
     ) -> Option<u64> {
         let staged = self.outbox.staged_count;
         for message in messages {
-            writes.extend(self.publish_rewritten(&message.view(), fx));
+            writes.extend(self.publish_rewritten(&message.view(), None, fx));
             self.publish_follow_ups(None, fx);
         }
         (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())
@@ -180,11 +189,12 @@ impl Shard {
 
     /// The number of connections that wait for the Raft log, and the longest wait in milliseconds.
     pub fn log_waits(&self, now: Now) -> (u64, u64) {
-        let waits = self
-            .outbox
-            .waits
-            .iter()
-            .filter(|wait| !matches!(wait.then, Then::Release(_) | Then::Adopt | Then::Retained));
+        let waits = self.outbox.waits.iter().filter(|wait| {
+            !matches!(
+                wait.then,
+                Then::Release(_) | Then::ReleaseApplied(_) | Then::Read(_) | Then::Adopt | Then::Retained
+            )
+        });
         let serials: BTreeSet<u64> = waits.clone().map(|wait| wait.serial).collect();
         (serials.len() as u64, waits.map(|wait| now.since(wait.since)).max().unwrap_or(0))
     }
@@ -203,7 +213,6 @@ impl Shard {
                 self.refuse_overdue(wait, now, fx);
             }
             self.answer_pings(now, fx);
-            self.log_judged_wills(now, fx);
             self.send_wills(now, fx);
             self.adopt_some(now, fx);
         }
@@ -289,7 +298,10 @@ impl Shard {
         let State::Connected { conn, session } = &mut client.state else { return };
         let (conn, ack) = (*conn, session.defer_burst(ack, burst));
         let (publication, head) = (self.publications.last(), &mut self.buffers.frame);
-        frame::begin(head, Head { publication, reach: Reach::Everyone, retained: None, is_burst: false });
+        frame::begin(
+            head,
+            Head { publication, reach: Reach::Everyone, retained: None, is_burst: false, is_ordered: false },
+        );
         first.encode_head(head);
         if !self.outbox.publish_all(by, head, burst.payloads()) {
             self.dropped_many(Some(slot), ack.messages(), DropReason::NoCapacity, fx);
@@ -380,7 +392,7 @@ impl Shard {
         let Wait { slot, serial, .. } = wait;
         let conn = self.clients.still_connected(slot, serial);
         match (wait.then, conn) {
-            (then @ (Then::Suback { .. } | Then::Adopt), _) => {
+            (then @ (Then::Suback { .. } | Then::Adopt | Then::ReleaseApplied(_) | Then::Read(_)), _) => {
                 return self.outbox.unrouted.push_back(Wait { then, ..wait });
             }
             (Then::Release(id), _) => self.release_claim(&id, serial, fx),
@@ -436,6 +448,8 @@ impl Shard {
                     fx,
                 );
             }
+            Then::ReleaseApplied(id) => self.release_claim(&id, serial, fx),
+            Then::Read(serial) => self.read_again(slot, serial, now, fx),
             _ => self.when_routes_in(Extent::Delivered, Pending::Adopt { slot, serial }, now, fx),
         }
     }
@@ -443,7 +457,8 @@ impl Shard {
     /// No quorum has confirmed a request in time. It may still do so if the leader has got it.
     fn refuse_overdue(&mut self, Wait { slot, serial, then, .. }: Wait, now: Now, fx: &mut impl Effects) {
         match &then {
-            Then::Release(id) => return self.release_claim(id, serial, fx),
+            Then::Release(id) | Then::ReleaseApplied(id) => return self.release_claim(id, serial, fx),
+            Then::Read(serial) => return self.read_again(slot, *serial, now, fx),
             Then::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             Then::Attach if self.attaching(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
@@ -460,7 +475,8 @@ impl Shard {
             self.stats.durable_refused += 1;
         }
         let Some(conn) = self.clients.still_connected(slot, serial) else { return };
-        let client = &self.clients[slot];
+        let client = &mut self.clients[slot];
+        client.publisher.iter_mut().for_each(|publisher| publisher.routes.trail.forget());
         match then {
             // A QoS 2 message of a replicated session comes exactly once only if the client repeats it with its packet identifier.
             Then::Publish { ack, .. }
@@ -535,40 +551,8 @@ impl Shard {
         }
         for slot in self.clients.slots() {
             if self.outbox.attachment(slot).is_some() && !kept.contains(&slot) {
+                self.retain_will_now(slot, now, fx);
                 self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
-            }
-        }
-    }
-
-    /// The Raft log has queued the will for replicated sessions, and for the shared groups that have any.
-    fn deliver_will(&mut self, will: &Message, is_in_charge: bool, fx: &mut impl Effects) {
-        let message = will.view();
-        if self.is_delayed(message.topic) {
-            if is_in_charge {
-                self.publish_rewritten(&message, fx);
-            }
-            return;
-        }
-        let (mut cache, mut targets) = (self.take_cache(), Targets::default());
-        let is_retained = is_in_charge && message.retain && self.retain(&message, &mut cache, fx).1.is_some();
-        self.stats.messages_publish += u64::from(is_in_charge);
-        self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
-        if is_in_charge && targets.is_observed {
-            self.skip_review(&message, fx);
-            self.observe_published(None, &message, is_retained, fx);
-        }
-        if is_in_charge && targets.is_empty() {
-            self.dropped(None, &message, DropReason::NoSubscribers, fx);
-        }
-        let origin =
-            Origin { publication: Publication::default(), from: None, is_observed: targets.is_observed };
-        for target in targets.own {
-            self.deliver(target, &message, &mut cache, origin, fx);
-        }
-        self.buffers.encode_cache = Some(cache);
-        for group in targets.groups.iter().filter(|_| is_in_charge) {
-            if group.candidates.iter().all(|candidate| candidate.destination != Destination::LOG) {
-                self.give_to_another(&shared_key(&group.name, &group.filter), will, HOPS_MAX, fx);
             }
         }
     }

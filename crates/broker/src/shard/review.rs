@@ -5,6 +5,7 @@ use mqtt::topic::valid_name;
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::Shard;
+use super::dispatch::Marks;
 use super::dispatch::Recipients;
 use crate::client::{ConnId, State};
 use crate::drops::DropReason;
@@ -13,6 +14,7 @@ use crate::event::{EventKind, Profile};
 use crate::profile::OwnedProfile;
 use crate::review::{Postponed, PostponedPacket, Revision};
 use crate::targets::RouteCache;
+use crate::will::End;
 
 /// Payload and properties of this size fit into a packet with any topic.
 const PAYLOAD_BYTES_MAX: usize = 255 << 20;
@@ -36,7 +38,7 @@ impl Shard {
     ) -> bool {
         let client = &self.clients[slot];
         let packet = PostponedPacket { conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
-        let is_postponed = self.postpone(Profile(client), Some(packet), message, fx);
+        let is_postponed = self.postpone(Profile(client), Some(packet), None, message, fx);
         if is_postponed && let State::Connected { session, .. } = &mut self.clients[slot].state {
             // The session may be stored or move meanwhile. A repetition of this packet must then count as a new message.
             session.forget_publish(ack);
@@ -48,11 +50,12 @@ impl Shard {
         &self,
         client: Profile<'_>,
         packet: Option<PostponedPacket>,
+        end: Option<End>,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> bool {
         let postponed =
-            || Postponed { message: message.to_message(), client: OwnedProfile::of(client.0), packet };
+            || Postponed { message: message.to_message(), client: OwnedProfile::of(client.0), packet, end };
         self.is_reviewable(message) && fx.review(client, message, postponed)
     }
 
@@ -79,7 +82,7 @@ impl Shard {
             _ => {
                 self.source.will_of = Some(postponed.client);
                 if let Ok(message) = self.revise(None, postponed.message, revision, fx) {
-                    self.publish_rewritten(&message.view(), fx);
+                    self.publish_rewritten(&message.view(), postponed.end, fx);
                 }
                 self.source.will_of = None;
             }
@@ -163,14 +166,18 @@ impl Shard {
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
         let mut cache = self.take_cache();
         let (ticket, retained) =
-            if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
+            if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
         let staged = self.outbox.staged_count;
-        let recipients = self.dispatch(message, &mut cache, Some(slot), retained, routes, fx);
+        let recipients =
+            self.dispatch(message, &mut cache, Some(slot), Marks { retained, is_will: false }, routes, fx);
         if qos > QoS::AtMostOnce {
             self.answer_observed(slot, ack, &recipients, ticket, staged, now, fx);
         }
         if recipients.include_publisher {
-            self.deliver_to_publisher(slot, &routes.targets, message, &mut cache, fx);
+            self.deliver_to_publisher(slot, routes, message, &mut cache, fx);
+        }
+        if routes.trail.has_ended {
+            self.end_trail(slot, &mut routes.trail, now, fx);
         }
         self.targets.keep_many(&mut routes.targets);
         self.buffers.encode_cache = Some(cache);

@@ -6,11 +6,12 @@ use mqtt::session::Inflight;
 use mqtt::topic::ParsedFilter;
 
 use super::Shard;
-use crate::client::{Disconnected, State, Will};
+use crate::client::{Disconnected, State};
 use crate::effects::Effects;
 use crate::migration::MovingSession;
 use crate::routes::shared;
 use crate::subscription::Options;
+use crate::will::Will;
 
 impl Shard {
     /// The session of a client that is not connected.

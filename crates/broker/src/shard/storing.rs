@@ -59,6 +59,10 @@ impl Shard {
         let inflight = self.restore(slot, session, now, fx);
         // Nothing of that time is in flight any more.
         self.dedup.forget(slot);
+        if self.clients[slot].will.is_some() {
+            // A crash has ended the connection. This node has no later value of the topic yet.
+            self.end_will(slot, fx);
+        }
         let client = &mut self.clients[slot];
         let ended = if header.disconnected_at == 0 { fx.epoch().0 } else { header.disconnected_at };
         let gone = fx.epoch().0.saturating_sub(ended);

@@ -259,6 +259,8 @@ impl Model {
                 created: now,
                 expiry: None,
                 publisher: id,
+                is_will: true,
+                followed_by: None,
             };
             (message, will.delay)
         });

@@ -40,13 +40,13 @@ settings! {
         shards: usize = number, ["node.shards": Integer = "0" where between::<0, 256>];
         /// Time at the beginning of a stop in which `/ready` answers 503 while the node still serves and admits clients. Choose the time
         /// that the load balancer needs to take a node out.
-        stop_wait_health_check: Duration = stop_time, ["node.stop_wait_health_check": Duration = "0s" @ AtOnce];
+        stop_wait_health_check: Duration = stop_time, ["node.stop_wait_health_check": DurationOr["0s"] = "0s" @ AtOnce];
         /// Longest time of a stop, in which clients and sessions move to the other nodes. A node with nothing to hand over stops at once.
         /// Keep it below the time after which the process is killed, such as the grace period of a pod.
         stop_timeout: Duration = |it| stop_limit(it, stop_wait_health_check), ["node.stop_timeout": Duration = "30s" @ AtOnce];
         /// Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait
-        /// for it.
-        stop_will_delay: Duration = stop_time, ["node.stop_will_delay": Duration = "10s" @ AtOnce];
+        /// for it. With `0s` the stopping node publishes them at once.
+        stop_will_delay: Duration = stop_time, ["node.stop_will_delay": DurationOr["0s"] = "10s" @ AtOnce];
         /// Address on which this node listens for its peers.
         dist_use_interface: IpAddr = |it| interface(it, transport), ["node.dist_use_interface": Text where ip_address];
         /// First and last port for peers in epmd mode.
@@ -184,7 +184,7 @@ fn port_range([min, max]: &[Setting; 2]) -> (u16, u16) {
 }
 
 fn stop_time(setting: &Setting) -> Duration {
-    let time = duration(setting);
+    let time = if setting.is("0s") { Duration::ZERO } else { duration(setting) };
     setting.require(time <= Duration::from_secs(86_400), "must be at most 1d");
     time
 }

@@ -131,7 +131,11 @@ impl<M: Machine, T> Group<M, T> {
             if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + proposal.bytes.len() } else { sum }
         };
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
-        codec::put(&mut entry, &(&head, Proposal::naming(rules)));
+        let mut heard = Vec::new();
+        for node in head.lost.iter().chain(&head.forgotten) {
+            codec::put(&mut heard, &now.unix.saturating_sub(self.peers.silence(*node, now.at)));
+        }
+        codec::put(&mut entry, &(&head, Proposal::naming(rules, &heard)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {

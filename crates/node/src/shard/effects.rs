@@ -376,11 +376,15 @@ impl Effects for ShardEffects {
         self.notes.push(Note::Handoff { peer, bytes: session });
     }
 
-    fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>) {
         let MessageRef { topic, qos, .. } = message.view();
-        let written = self.shared.retained.write().write(message);
+        let written = match at {
+            Some(stamp) => self.shared.retained.write().write_at(message, stamp),
+            None => self.shared.retained.write().write(message).map(Some),
+        };
         match written {
-            Ok(stamp) => {
+            Ok(None) => (Wait::Over, None),
+            Ok(Some(stamp)) => {
                 // A peer that comes up later gets the message by the comparison of digests.
                 if self.shared.has_peers.load(Ordering::Relaxed) {
                     self.notes.push(Note::Retained { topic: topic.into(), stamp });
@@ -399,6 +403,10 @@ impl Effects for ShardEffects {
                 (Wait::Over, None)
             }
         }
+    }
+
+    fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
+        self.shared.retained.read().stamp_of(topic)
     }
 
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {

@@ -19,7 +19,6 @@ impl Run<'_> {
     pub(super) fn kill(&mut self, host: usize) {
         if self.world.hosts[host].process.is_some() {
             self.world.crash(host, false);
-            self.checks.wills.waive_held();
             self.start_later(host);
         }
     }
@@ -27,7 +26,6 @@ impl Run<'_> {
     pub(super) fn cut_power(&mut self, host: usize) {
         if self.world.hosts[host].process.is_some() {
             self.world.crash(host, true);
-            self.checks.wills.waive_held();
             self.start_later(host);
         }
     }

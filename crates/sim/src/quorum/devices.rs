@@ -379,9 +379,6 @@ impl Run<'_> {
     pub(super) fn connection_closed(&mut self, attempt: u64, cause: Cause) {
         if let Some(n) = self.devices.iter().position(|device| device.has_connection(attempt)) {
             self.history.counts.dismissed += u64::from(cause == Cause::NoQuorum);
-            if cause == Cause::Stopping {
-                self.checks.wills.evicted(format!("w/{}", self.devices[n].client.id));
-            }
             self.refused(n, format!("the connection was ended by {cause:?}"));
         }
     }

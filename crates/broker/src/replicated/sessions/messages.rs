@@ -5,20 +5,21 @@ use std::sync::Arc;
 
 use consensus::{Machine, NodeKey, Written};
 use mqtt::message::EncodedMessage;
-use mqtt::{Epoch, Message, MessageRef};
+use mqtt::{Epoch, Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::{DueWill, FanOut, Sessions};
 use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
 use crate::replicated::item::{Arrival, Item, Stored};
-use crate::replicated::notice::Notice;
+use crate::replicated::notice::{LoggedWill, Notice};
 use crate::replicated::queue::Queue;
 use crate::replicated::request::{Checked, Publisher};
 use crate::replicated::run::Requests;
 use crate::replicated::session::{Parting, Presence, Session};
 use crate::routes::shared;
 use crate::subscription::Target;
+use crate::will::{End, client_hash};
 use crate::{Options, OwnedProfile, linked};
 
 /// Messages of a run that are queued together, at most.
@@ -35,6 +36,8 @@ struct Publication<'a> {
     view: &'a MessageRef<'a>,
     /// The last entry that the publisher's node had seen.
     seen: u64,
+    /// See [`frame::Head::is_ordered`].
+    is_ordered: bool,
 }
 
 impl Sessions {
@@ -73,8 +76,10 @@ impl Sessions {
         );
         if matches!(frame.head.reach, Reach::Everyone) {
             let earlier = self.fan_out.take();
+            let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
+            self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
             self.fan_out =
-                self.queue_plain(Publication { messages: &messages, view: encoded.message(), seen }, earlier);
+                self.queue_plain(Publication { messages: &messages, view, seen, is_ordered }, earlier);
             if self.fan_out.is_some() {
                 return;
             }
@@ -126,13 +131,20 @@ impl Sessions {
         self.refill(slot);
     }
 
-    pub(super) fn publish_will(&mut self, will: &Message, owner: Option<OwnedProfile>) {
+    pub(super) fn publish_will(&mut self, will: &Message, node: NodeKey, owner: Option<OwnedProfile>) {
         let message = MessageRef { created: Epoch(self.at.unix), ..will.view() }.to_message();
         let address = self.at.new_blobs + self.new_blobs.len() as u64;
         self.new_blobs.extend_from_slice(message.as_bytes());
         let is_deferred = !self.due_wills.is_empty()
             || (self.has_rules_3() && self.filters.count(message.view().topic) > WILL_TARGETS_MAX);
-        self.due_wills.push_back(DueWill { message, address, owner, fan_out: None });
+        self.due_wills.push_back(DueWill {
+            message,
+            end: End::of(will),
+            node,
+            address,
+            owner,
+            fan_out: None,
+        });
         self.work.has_new_rules |= is_deferred;
         while !is_deferred && !self.deliver_wills() {}
     }
@@ -151,10 +163,12 @@ impl Sessions {
     }
 
     /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
-    fn deliver_will(&mut self, DueWill { message, address, owner, fan_out }: &mut DueWill) {
+    fn deliver_will(&mut self, DueWill { message, end, node, address, owner, fan_out }: &mut DueWill) {
         let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
         let arrival = [Arrival::new(*address, message.as_bytes(), &encoded)];
-        let publication = Publication { messages: &arrival, view: encoded.message(), seen: u64::MAX };
+        let view = encoded.message();
+        let publication =
+            Publication { messages: &arrival, view, seen: u64::MAX, is_ordered: view.qos > QoS::AtMostOnce };
         *fan_out = self.queue_plain(publication, fan_out.take());
         if fan_out.is_some() {
             return;
@@ -172,7 +186,14 @@ impl Sessions {
         }
         for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
             let is_in_charge = self.at.is_author && shard == 0;
-            notices.push(Notice::Will { message: message.clone(), is_in_charge, owner: owner.take() });
+            let will = LoggedWill {
+                message: message.clone(),
+                end: *end,
+                node: *node,
+                is_in_charge,
+                owner: owner.take(),
+            };
+            notices.push(Notice::Will(Box::new(will)));
         }
     }
 
@@ -218,23 +239,33 @@ impl Sessions {
         None
     }
 
+    #[cold]
+    fn tell_queued_will(&mut self, slot: u32, will: &MessageRef<'_>) {
+        let session = &self.table[slot];
+        if let Some(address) = session.address_at(self.at.own) {
+            self.tell(
+                address.shard,
+                Notice::QueuedWill(address, client_hash(will.publisher), session.queue().next),
+            );
+        }
+    }
+
     fn queue(
         &mut self,
         target: Target,
-        Publication { messages, view, seen }: Publication<'_>,
+        Publication { messages, view, seen, is_ordered }: Publication<'_>,
         targets: usize,
     ) {
         let session = &self.table[target.session()];
         let options = options_for(target, session, &messages[0].stored);
+        let is_logged = options.qos > 0 || (is_ordered && target.options().qos > 0);
         // A shard makes the other deliveries of plain subscriptions, or may have made them while it had the session.
         let is_wanted = match session.presence {
             _ if options.no_local && view.publisher == session.id.as_bytes() => false,
             _ if options.no_local && self.has_current_rules() && linked::is_own(view, &session.id) => false,
-            Presence::Attached { .. } => options.qos > 0,
+            Presence::Attached { .. } => is_logged,
             Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
-            Presence::Detached { how, index, .. } => {
-                index <= seen || (options.qos > 0 && how != Parting::Prepared)
-            }
+            Presence::Detached { how, index, .. } => index <= seen || (is_logged && how != Parting::Prepared),
         };
         if is_wanted {
             let like = Item { options: options.pack(), ..Item::default() };
@@ -244,6 +275,9 @@ impl Sessions {
                     editor.share_end();
                 }
             });
+            if is_ordered && options.qos > 0 {
+                self.tell_queued_will(target.session(), view);
+            }
         }
     }
 }

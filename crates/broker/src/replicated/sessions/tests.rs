@@ -57,7 +57,13 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
     let (mut frame, mut bytes) = (Vec::new(), Vec::new());
     frame::begin(
         &mut frame,
-        Head { publication: Publication(0), reach: Reach::Everyone, retained: None, is_burst: false },
+        Head {
+            publication: Publication(0),
+            reach: Reach::Everyone,
+            retained: None,
+            is_burst: false,
+            is_ordered: false,
+        },
     );
     frame::pick(&mut frame, "g", "#", one_of(rng, &[Pick::Index(slot), Pick::Sticky(slot.into())]));
     frame.extend_from_slice(body(rng).0.as_bytes());
@@ -153,7 +159,7 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 let position = Position { index, time, unix: time, own, is_author: false, rules, new_blobs };
                 sessions.begin(position);
                 sessions.apply(from, index - 1, proposal, position);
-                lost.into_iter().for_each(|node| _ = sessions.lose(*node, position));
+                lost.into_iter().for_each(|node| _ = sessions.lose(*node, Some(position.unix), position));
                 assert!(sessions.finish(position));
                 journal.extend(sessions.take_blobs());
             }
@@ -261,7 +267,13 @@ fn run(rng: &mut Rng, sessions: &Sessions) -> Vec<Vec<u8>> {
         session.and_then(|session| session.queue().window.front().copied()).map_or(0, |item| item.position);
     frame::begin(
         &mut head,
-        Head { publication: Publication(0), reach: Reach::Everyone, retained: None, is_burst: false },
+        Head {
+            publication: Publication(0),
+            reach: Reach::Everyone,
+            retained: None,
+            is_burst: false,
+            is_ordered: false,
+        },
     );
     if rng.below(8) == 0 {
         frame::pick(&mut head, "g", "#", Pick::Index(slot));

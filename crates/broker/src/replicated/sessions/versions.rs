@@ -1,7 +1,7 @@
 //! The versions of the rules. The rules of format 1 hold while any member runs a release that has no others, and then the state has
 //! nothing that such a member lacks. The current ones add the [`Extension`]s, windows, limits in bytes and work queues.
 //! Rules 3 have the same shape of the state, and only do more: they shorten queues, renumber messages that stay in flight, give absent
-//! sessions new limits, slice the fan-out of wills, and release sessions into memory (ADR 0060, 0061).
+//! sessions new limits, slice the fan-out of wills, release sessions into memory, and queue ordered messages (ADR 0060 to 0062).
 
 use consensus::{FORMAT_2_RULES, NodeKey};
 
@@ -111,7 +111,9 @@ impl Sessions {
             Extension::Release { id, attachment, received } if self.has_rules_3() => {
                 self.release(from, id, attachment, received)
             }
+            Extension::Barrier if self.has_rules_3() => self.counters.subscribed_in = self.at.index,
             Extension::Abandon(_)
+            | Extension::Barrier
             | Extension::Limit { .. }
             | Extension::Release { .. }
             | Extension::Expire(_)

@@ -1,5 +1,5 @@
 //! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The Raft log publishes those of a lost node,
-//! and the held wills of evicted clients with replicated sessions (ADR 0045).
+//! and those of evicted clients (ADR 0062).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,11 +8,14 @@ use consensus::{Blob, NodeKey};
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::Sessions;
+use super::{RULES_3, Sessions};
+use crate::Cause;
 use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
-use crate::replicated::request::{Body, Extension, WillRequest};
+use crate::replicated::request::{Body, Extension, Will, WillRequest};
+use crate::replicated::session::Parting;
+use crate::will::End;
 
 /// Milliseconds for which the clients of a lost node can connect again, and the node can return.
 const GRACE_MS: u64 = 7_000;
@@ -119,15 +122,6 @@ impl Wills {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// A proposal for a history that replaces this one.
-    pub fn salvage(&self) -> Option<Vec<u8>> {
-        let mut requests = Vec::new();
-        for (node, stamp) in &self.published {
-            Extension::Will(WillRequest::Published(*node, *stamp)).put(&mut requests);
-        }
-        Some(requests).filter(|requests| !requests.is_empty())
-    }
-
     pub fn records(&self) -> impl Iterator<Item = WillRecord> + use<> {
         let published =
             self.published.clone().into_iter().map(|(node, stamp)| WillRecord::Published(node, stamp));
@@ -176,14 +170,52 @@ impl Sessions {
                 wills.is_renewed &= self.at.own != Some(node);
             }
             WillRequest::Published(..) => {}
-            WillRequest::Hold(id) => self.hold_will(from, id),
+            WillRequest::Hold(id) => {
+                let has_left =
+                    |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
+                let slot = self.table.find(id).filter(has_left);
+                if let Some(will) = slot.and_then(|slot| self.update(slot, |session| session.will.take())) {
+                    self.start_will(from, id, *will);
+                }
+            }
+            WillRequest::Start { .. } | WillRequest::Lost { .. } if self.counters.rules < RULES_3 => {}
+            WillRequest::Start { id, stamp, will } => {
+                self.work.has_new_rules = true;
+                if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp) {
+                    self.start_will(from, id, will);
+                }
+            }
+            WillRequest::Lost { node, for_ms, entry } => self.end_false_wills(node, for_ms, entry),
         }
     }
 
-    fn hold_will(&mut self, node: NodeKey, id: &str) {
-        let has_left = |slot: &u32| self.table[*slot].node == node && !self.table[*slot].is_attached();
-        let Some(slot) = self.table.find(id).filter(has_left) else { return };
-        let Some(will) = self.update(slot, |session| session.will.take()) else { return };
+    /// Ends the connections whose wills another history has published.
+    fn end_false_wills(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
+        self.work.has_new_rules = true;
+        for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
+            let session = &self.table[slot];
+            if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
+                self.update(slot, |session| session.will = None);
+                self.displace(slot, Cause::NoQuorum, Parting::Disconnected);
+            }
+        }
+    }
+
+    /// A proposal for a history that replaces this one, which it had in common up to `entry`.
+    pub(super) fn salvage_wills(&self, entry: u64) -> Option<Vec<u8>> {
+        let published =
+            self.wills.published.iter().map(|(node, stamp)| WillRequest::Published(*node, *stamp));
+        let lost = self.delayed.lost.iter().map(|(node, since)| WillRequest::Lost {
+            node: *node,
+            for_ms: self.at.unix.saturating_sub(*since),
+            entry,
+        });
+        let mut requests = Vec::new();
+        published.chain(lost).for_each(|request| Extension::Will(request).put(&mut requests));
+        Some(requests).filter(|requests| !requests.is_empty())
+    }
+
+    fn start_will(&mut self, node: NodeKey, id: &str, will: Will) {
         let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
         // With the stamp 0, its publication says nothing about the connections that the node still has.
         self.wills.insert(
@@ -193,9 +225,10 @@ impl Sessions {
     }
 
     /// Starts the timers of the wills of a lost node. If it lives, it stops them by sending the wills again.
-    pub(super) fn orphan_wills(&mut self, node: NodeKey) {
+    pub(super) fn orphan_wills(&mut self, node: NodeKey, end: Option<End>) {
         let grace = if self.counters.forked_until == u64::MAX { GRACE_ALONE_MS } else { GRACE_MS };
-        for (copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
+        for (mut copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
+            end.inspect(|end| end.set_in(&mut copy.message.0));
             self.wills.insert(id, WillCopy { due_at: Some(self.at.time + grace), ..copy });
         }
         self.wills.is_renewed &= self.at.own != Some(node);
@@ -207,7 +240,7 @@ impl Sessions {
         let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { return false };
         let last = self.wills.published.entry(copy.node).or_default();
         *last = copy.stamp.max(*last);
-        self.publish_will(&copy.message.0, None);
+        self.publish_will(&copy.message.0, copy.node, None);
         true
     }
 }

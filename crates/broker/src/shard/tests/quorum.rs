@@ -9,6 +9,8 @@ mod groups;
 mod limits;
 mod members;
 mod merging;
+mod order;
+mod presence;
 mod rezoning;
 mod sessions;
 mod shortages;

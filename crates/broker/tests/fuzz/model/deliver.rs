@@ -1,7 +1,7 @@
 //! Deliveries of the model: subscribers, group members, queues and windows.
 
 use super::filter::{Filter, matches};
-use super::message::{Delivery, Message, publish};
+use super::message::{Delivery, Later, Message, publish};
 use super::{Choices, ForwardedMessage, HOPS_MAX, Model, Session, Unacknowledged};
 use crate::op::{IDS, SubscribeOptions};
 
@@ -143,7 +143,7 @@ impl Model {
         let session = self.session(id);
         if let Some(line) = &session.line {
             let goes = match delivery.qos {
-                0 => !session.queue.has_qos0(),
+                0 => !session.queue.holds_qos0_of(delivery.message.publisher),
                 _ => session.queue.len() == 0 && session.window.len() < line.capacity,
             };
             if goes {
@@ -156,9 +156,21 @@ impl Model {
         session.queue.push(delivery, &rules);
     }
 
+    /// A will replaces no value from after the end of its connection. Two wills that wait at once have no order.
+    fn is_outdated(&self, message: &Message, choices: &mut Choices) -> bool {
+        message.followed_by.is_some_and(|later| later == Later::Value || choices.of(2) == 0)
+    }
+
     /// Gives a message to all subscribers but `from`, and to one member of each group. Returns false if there are none.
     pub(super) fn publish(&mut self, message: &Message, from: Option<&str>, choices: &mut Choices) -> bool {
-        if message.retain {
+        if message.retain && !self.is_outdated(message, choices) {
+            let waiting = self.sessions.values_mut().filter(|session| session.line.is_none());
+            for (will, _) in waiting.filter_map(|session| session.will.as_mut()) {
+                if will.topic == message.topic {
+                    will.followed_by =
+                        will.followed_by.max(Some(if message.is_will { Later::Will } else { Later::Value }));
+                }
+            }
             match message.payload.is_empty() {
                 true => drop(self.retained.remove(&message.topic)),
                 false => drop(self.retained.insert(message.topic.clone(), message.clone())),
@@ -254,7 +266,11 @@ impl Model {
         }
         // [MQTT-3.3.1-12] [MQTT-3.3.1-13]
         let retain = options.retain_as_published && message.retain;
-        self.deliver(id, Delivery::new(message.clone(), options, retain, &self.rules));
+        let is_ordered = message.is_will && message.qos > 0;
+        self.deliver(
+            id,
+            Delivery { is_ordered, ..Delivery::new(message.clone(), options, retain, &self.rules) },
+        );
     }
 
     fn members(&self, group: &Filter) -> Vec<(&'static str, SubscribeOptions)> {

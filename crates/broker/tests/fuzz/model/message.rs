@@ -15,6 +15,15 @@ pub(super) struct Message {
     /// Seconds.
     pub(super) expiry: Option<u32>,
     pub(super) publisher: &'static str,
+    pub(super) is_will: bool,
+    /// Of a will: what its topic has retained since the end of its connection.
+    pub(super) followed_by: Option<Later>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Later {
+    Will,
+    Value,
 }
 
 /// The delivery of a message to one client.
@@ -26,13 +35,15 @@ pub(super) struct Delivery {
     pub(super) identifier: u32,
     /// The shared group whose member gets it.
     pub(super) group: Option<Filter>,
+    /// It is a will, or waits for one of its publisher.
+    pub(super) is_ordered: bool,
 }
 
 impl Delivery {
     /// The delivery of a message to a subscription, with the QoS of [MQTT-3.8.4-8].
     pub(super) fn new(message: Message, options: &SubscribeOptions, retain: bool, rules: &Rules) -> Delivery {
         let qos = if rules.upgrade_qos { message.qos.max(options.qos) } else { message.qos.min(options.qos) };
-        Delivery { qos, retain, identifier: options.identifier, group: None, message }
+        Delivery { qos, retain, identifier: options.identifier, group: None, message, is_ordered: false }
     }
 
     /// The topic without the mountpoint of the client. A topic with another mountpoint, which the session had before, stays

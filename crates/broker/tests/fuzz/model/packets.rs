@@ -149,6 +149,8 @@ impl Model {
             created: now,
             expiry: options.expiry.filter(|_| v5),
             publisher: id,
+            is_will: false,
+            followed_by: None,
         };
         let wanted = self.publish(&message, Some(id), choices);
         match options.qos {

@@ -43,8 +43,19 @@ impl Queue {
         self.deliveries.len()
     }
 
-    pub(super) fn has_qos0(&self) -> bool {
-        self.deliveries.iter().any(|(_, delivery)| delivery.qos == 0)
+    pub(super) fn holds_qos0_of(&self, publisher: &str) -> bool {
+        self.has_will_of(publisher) || self.deliveries.iter().any(|(_, it)| it.qos == 0 && !it.is_ordered)
+    }
+
+    fn has_will_of(&self, publisher: &str) -> bool {
+        self.deliveries.iter().any(|(_, it)| it.is_ordered && it.message.publisher == publisher)
+    }
+
+    fn add(&mut self, rank: Rank, mut delivery: Delivery) {
+        if delivery.qos == 0 {
+            delivery.is_ordered = self.has_will_of(delivery.message.publisher);
+        }
+        self.deliveries.push((rank, delivery));
     }
 
     pub(super) fn has_capacity(&self, topic: &str, rules: &Rules) -> bool {
@@ -59,7 +70,7 @@ impl Queue {
             self.allowance = 0;
         }
         let rank = Rank::of(&delivery.message.topic, rules);
-        self.deliveries.push((rank, delivery));
+        self.add(rank, delivery);
         let same = |(of, _): &(Rank, Delivery)| *of == rank;
         if rules.queue_max > 0
             && self.deliveries.iter().filter(|l| same(l)).count() > rules.queue_max + self.allowance
@@ -71,7 +82,7 @@ impl Queue {
 
     pub(super) fn push_owed(&mut self, delivery: Delivery, rules: &Rules) {
         let rank = if rules.priorities.is_empty() { Rank::Priority(0) } else { Rank::Owed };
-        self.deliveries.push((rank, delivery));
+        self.add(rank, delivery);
     }
 
     /// The position of the next message, and the turn in which it is sent.

@@ -101,10 +101,13 @@ impl Effects for Driver {
     fn send_handoff(&mut self, peer: Destination, _: &str, bytes: &[u8]) {
         self.handoffs.push((peer, bytes.to_vec()));
     }
-    fn retain(&mut self, message: &Message, _: Ticket) -> (Wait, Option<Stamp>) {
-        let stamp = self.stamp();
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, _: Ticket) -> (Wait, Option<Stamp>) {
+        let stamp = at.unwrap_or_else(|| self.stamp());
         self.node.borrow_mut().retained.put(message, stamp);
         (Wait::Over, Some(stamp))
+    }
+    fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
+        self.node.borrow().retained.stamp(topic)
     }
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
         self.node.borrow_mut().retained.put(message, stamp);

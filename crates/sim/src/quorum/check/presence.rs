@@ -5,7 +5,7 @@ use crate::quorum::troubles::Troubles;
 use crate::violation::{Verdict, require};
 use crate::world::World;
 
-pub const NAME: &str = "presence";
+const NAME: &str = "presence";
 pub const ONLINE: &[u8] = b"online";
 pub const OFFLINE: &[u8] = b"offline";
 /// Milliseconds after which all wills of earlier connections are published.

@@ -1,5 +1,5 @@
 //! The will of a lost client arrives, once and not before its delay. The will of a clean session is promised from the time at which the
-//! Raft log has its copy, and may come twice around a failure. After a stop has sent its client away, it is in the memory of one node.
+//! Raft log has its copy, and may come twice around a failure.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +34,6 @@ pub struct Wills {
     all: BTreeMap<String, Will>,
     /// Wills of clean sessions that may have no copy yet, with the time of their CONNACK.
     uncopied: Vec<(String, u64)>,
-    /// Wills whose clients a stop has sent away.
-    held: Vec<String>,
 }
 
 impl Wills {
@@ -61,18 +59,6 @@ impl Wills {
     /// The release with the first rules has no copies.
     pub fn waive_copies(&mut self) {
         self.all.values_mut().for_each(|will| will.is_promised &= will.kind != Kind::Clean);
-    }
-
-    pub fn evicted(&mut self, topic: String) {
-        self.held.extend((self.kind(&topic) == Some(Kind::Clean)).then_some(topic));
-    }
-
-    /// The node that has crashed may have held them: see `docs/dev/known-issues.md`.
-    pub fn waive_held(&mut self) {
-        for topic in self.held.drain(..) {
-            self.uncopied.retain(|(other, _)| *other != topic);
-            self.all.entry(topic).and_modify(|will| will.is_promised = false);
-        }
     }
 
     pub fn kind(&self, topic: &str) -> Option<Kind> {

@@ -94,7 +94,7 @@ impl Driver {
             selection: Default::default(),
             epoch: 1_000_000,
             stamps: 0,
-            node: node as u64,
+            node: (node as u64 + 1) << 32,
         }
     }
 }
@@ -204,14 +204,22 @@ impl Effects for Driver {
         self.handoffs.push_back((peer, bytes.to_vec()));
     }
 
-    fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {
-        let stamp = self.stamp();
-        let Ok(stamp) = self.retained.write(message, stamp) else { return (Wait::Over, None) };
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Wait, Option<Stamp>) {
+        let now = self.stamp();
+        let written = match at {
+            Some(at) => (self.retained.write_at(message, at) == Ok(true)).then_some(at),
+            None => self.retained.write(message, now).ok(),
+        };
+        let Some(stamp) = written else { return (Wait::Over, None) };
         self.retained_writes.push((message.clone(), stamp));
         if self.disk == Wait::Later {
             self.stored.push_back(ticket);
         }
         (self.disk, Some(stamp))
+    }
+
+    fn retained_stamp(&self, topic: &str) -> Option<Stamp> {
+        self.retained.stamp(topic)
     }
 
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {

@@ -358,6 +358,7 @@ pub struct Connect {
     /// Topic and payload.
     will: Option<(String, String)>,
     will_retain: bool,
+    will_qos: u8,
     will_properties: Vec<u8>,
 }
 
@@ -376,6 +377,7 @@ impl Connect {
             properties,
             will,
             will_retain,
+            will_qos: 1,
             will_properties,
         }
     }
@@ -410,6 +412,10 @@ impl Connect {
 
     pub fn retained_will(self, topic: &str, payload: &str) -> Connect {
         Connect { will_retain: true, ..self.will(topic, payload) }
+    }
+
+    pub fn will_qos(self, will_qos: u8) -> Connect {
+        Connect { will_qos, ..self }
     }
 
     pub fn will_delay(mut self, secs: u32) -> Connect {
@@ -449,7 +455,7 @@ impl Connect {
         let will = self.will.as_ref().map(|(topic, payload)| packet::Will {
             topic,
             payload: payload.as_bytes(),
-            qos: q(1),
+            qos: q(self.will_qos),
             retain: self.will_retain,
             properties: Properties::trusted(&self.will_properties),
         });

@@ -1,0 +1,190 @@
+//! Devices with a retained will "offline" that publish a retained "online" after each connect.
+
+use super::*;
+
+/// Longer than any will of these stories waits.
+const SETTLE_MS: u64 = 20_000;
+
+#[track_caller]
+fn online(node: &Node, id: &str, expiry: u32) -> Client {
+    let mut device = node.connect(id).expiry(expiry).retained_will("state", "offline").open();
+    device.retain("state", "online");
+    device
+}
+
+#[track_caller]
+fn all_show(nodes: &Cluster, expected: &str, story: &str) {
+    nodes.wait(SETTLE_MS);
+    for node in nodes.iter().filter(|node| node.runs()) {
+        assert_eq!(watcher(node, "state").message().text, expected, "{story}");
+    }
+}
+
+#[test]
+fn a_will_replaces_no_value_from_after_the_end_of_its_node() {
+    let ends: [(&str, fn(&Node)); 4] = [
+        ("stop", Node::stop),
+        ("kill", Node::kill),
+        ("silence", Node::freeze),
+        ("restart", |node| {
+            node.kill();
+            node.start();
+        }),
+    ];
+    for (name, end) in ends {
+        for (count, dead, expiry, returns) in [2, 3].into_iter().flat_map(|count| {
+            (0..8).map(move |bits| (count, bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0))
+        }) {
+            let nodes = Cluster::new(count);
+            let mut old = nodes[dead].connect("old").expiry(expiry).retained_will("state", "offline").open();
+            nodes.wait(3_000);
+            old.retain("state", "online");
+            end(&nodes[dead]);
+            nodes.wait(5);
+            let _new = returns.then(|| online(&nodes[1 - dead], "new", 0));
+            nodes.wait(SETTLE_MS);
+            let shown = watcher(&nodes[1 - dead], "state").message().text;
+            let expected = if returns { "online" } else { "offline" };
+            assert_eq!(shown, expected, "{name} of node {dead} of {count}, expiry {expiry}");
+        }
+    }
+}
+
+#[test]
+fn a_single_node_shows_the_devices_that_have_not_returned_after_a_crash_as_offline() {
+    for (expiry, returns) in [(0, false), (0, true), (600, false), (600, true)] {
+        let nodes = Cluster::new(1);
+        let _old = online(&nodes[0], "old", expiry);
+        nodes.wait(1_000);
+        nodes[0].kill();
+        nodes[0].start();
+        let _new = returns.then(|| online(&nodes[0], "new", expiry));
+        all_show(&nodes, if returns { "online" } else { "offline" }, &format!("expiry {expiry}"));
+    }
+}
+
+#[test]
+fn the_will_of_a_dead_node_replaces_an_earlier_value_from_another_node() {
+    let nodes = Cluster::new(3);
+    let _device = nodes[1].connect("device").retained_will("state", "offline").open();
+    nodes.wait(3_000);
+    nodes[2].client("back-end").retain("state", "online");
+    nodes.wait(1_000);
+    nodes[1].kill();
+    all_show(&nodes, "offline", "");
+}
+
+#[test]
+fn a_will_with_a_delay_keeps_the_time_of_its_connection() {
+    for is_in_memory in [false, true] {
+        for is_replaced in [false, true] {
+            let nodes =
+                Cluster::with(2, |config| is_in_memory.then(|| config.in_memory()).unwrap_or_default());
+            let mut old =
+                nodes[0].connect("old").expiry(600).will_delay(5).retained_will("state", "offline").open();
+            old.retain("state", "online");
+            drop(old);
+            nodes.wait(1);
+            let _new = is_replaced.then(|| online(&nodes[1], "new", 0));
+            all_show(
+                &nodes,
+                if is_replaced { "online" } else { "offline" },
+                &format!("memory: {is_in_memory}"),
+            );
+        }
+    }
+}
+
+#[test]
+fn a_takeover_leaves_a_device_online_whichever_node_is_slow() {
+    for (slow, old_at, new_at) in (0..27).map(|n| (n % 3, n / 3 % 3, n / 9)) {
+        let nodes = Cluster::new(3);
+        let _old = online(&nodes[old_at], "device", 600);
+        nodes[slow].slow_syncs(30);
+        let _new = online(&nodes[new_at], "device", 600);
+        nodes.wait(500);
+        for node in nodes.iter() {
+            assert_eq!(watcher(node, "state").message().text, "online", "{slow} {old_at} {new_at}");
+        }
+    }
+}
+
+#[test]
+fn a_will_is_retained_although_the_leader_dies_when_it_is_due() {
+    let nodes = Cluster::new(3);
+    let device = online(&nodes[1], "device", 600);
+    nodes[0].hold_syncs();
+    drop(device);
+    nodes.wait(50);
+    nodes[0].kill();
+    all_show(&nodes, "offline", "");
+}
+
+#[test]
+fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
+    for (at, expiry, restarts) in (0..8).map(|bits| (bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)) {
+        let (nodes, story) = (Cluster::new(2), format!("node {at}, expiry {expiry}, restart: {restarts}"));
+        let mut device = online(&nodes[at], "device", expiry);
+        nodes.wait(1_000);
+        nodes.cut(&[0]);
+        nodes.wait(SETTLE_MS);
+        if restarts {
+            nodes[1 - at].kill();
+            nodes[1 - at].start();
+            nodes.wait(SETTLE_MS);
+        }
+        assert_eq!(watcher(&nodes[1 - at], "state").message().text, "offline", "{story}");
+        nodes.heal();
+        assert_eq!(device.ended(), Some(Reason::ServerBusy), "{story}");
+        nodes.wait(3_000);
+        let mut device = online(&nodes[at], "device", expiry);
+        all_show(&nodes, "online", &story);
+        device.ping();
+    }
+}
+
+#[test]
+fn a_device_that_changes_sides_in_a_split_is_online_afterwards() {
+    for (count, is_noticed) in [(2, false), (2, true), (3, false), (3, true)] {
+        let (nodes, story) = (Cluster::new(count), format!("{count} nodes, noticed: {is_noticed}"));
+        let (old, mut dashboard) = (online(&nodes[0], "device", 0), watcher(&nodes[0], "state"));
+        assert_eq!(dashboard.message().text, "online");
+        nodes.cut(&[0]);
+        nodes.wait(SETTLE_MS);
+        let mut new = online(&nodes[1], "device", 0);
+        nodes.wait(1_000);
+        let _old = (!is_noticed).then_some(old);
+        nodes.wait(1_000);
+        nodes.heal();
+        if is_noticed {
+            // The subscribers on the side of its old connection have got the will.
+            assert_eq!(new.ended(), Some(Reason::ServerBusy), "{story}");
+            new = online(&nodes[1], "device", 0);
+            assert_eq!(dashboard.texts(2), ["offline", "online"], "{story}");
+        }
+        assert_eq!(dashboard.message_within(SETTLE_MS), None, "{story}");
+        new.ping();
+        assert_eq!(nodes[0].client("late").subscribe("state", 1).message().text, "online", "{story}");
+    }
+}
+
+#[test]
+fn the_will_of_an_evicted_clean_session_outlives_a_crash_of_the_other_node() {
+    let nodes = Cluster::new(2);
+    let _device = online(&nodes[0], "device", 0);
+    nodes[0].stop();
+    nodes[1].kill();
+    nodes[1].start();
+    all_show(&nodes, "offline", "");
+}
+
+#[test]
+fn a_stop_without_a_will_delay_publishes_the_wills_at_once() {
+    let nodes = Cluster::with(2, |config| config.stop_will_delay_secs = 0);
+    let mut wills = watcher(&nodes[1], "+");
+    let _clients = [0, 600]
+        .map(|expiry| nodes[0].connect(&format!("d{expiry}")).expiry(expiry).will("w", "gone").open());
+    nodes[0].stop();
+    assert!([(); 2].map(|()| wills.message_within(100)).iter().all(Option::is_some));
+    assert_eq!(wills.message_within(SETTLE_MS), None);
+}
