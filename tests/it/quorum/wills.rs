@@ -63,3 +63,42 @@ fn an_offline_session_gets_the_events_of_clients() {
     let _device = nodes[0].start().client("device");
     assert_eq!(topics(&mut resumed(&nodes[0], "archive"), 1), [topic]);
 }
+
+#[test]
+fn a_crash_shows_only_the_devices_as_offline_that_have_not_returned() {
+    let mut nodes = quorum(1);
+    let online = |node: &Node, id: &str, topic: &str| {
+        let mut device = node.connect(id).will(topic, "offline", 1, true).open();
+        device.retain(topic, "online");
+        device
+    };
+    let _old = [online(&nodes[0], "first-id", "state/back"), online(&nodes[0], "gone", "state/gone")];
+    ["first-id", "gone"].into_iter().for_each(|id| is_in_journal(&nodes[0], id));
+    absent(&nodes[0], "archive", "state/#", 1);
+    nodes[0].kill();
+    nodes[0].start();
+    let _new = online(&nodes[0], "second-id", "state/back");
+    let mut archive = resumed(&nodes[0], "archive");
+    let texts = [(); 3].map(|()| archive.message_within(3 * QUIET).expect("a message").text());
+    assert_eq!(texts.iter().filter(|text| *text == "offline").count(), 2, "both wills are published");
+    let shown = |topic: &str| watcher(&nodes[0], topic).message().text();
+    until("the will is retained", || shown("state/gone") == "offline");
+    assert_eq!(shown("state/back"), "online");
+}
+
+#[test]
+fn a_will_comes_before_the_first_message_of_the_next_connection() {
+    let nodes = quorum(1);
+    let mut dashboard = device(&nodes[0], "dashboard");
+    dashboard.subscribe("plant/#", 1);
+    for (id, expiry) in [("clean", 0), ("persistent", 600)] {
+        let connect = || nodes[0].connect(id).expiry(expiry).will("plant/death", "death", 1, false).open();
+        let mut connections = vec![connect()];
+        for _ in 0..10 {
+            connections.push(connect());
+            connections.last_mut().expect("a connection").publish("plant/birth", "birth", 0);
+            assert_eq!([(); 2].map(|()| dashboard.message().text()), ["death", "birth"], "{id}");
+        }
+        connections.pop().expect("a connection").close();
+    }
+}
