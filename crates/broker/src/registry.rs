@@ -43,7 +43,7 @@ pub struct Registry {
     ended: HashMap<Arc<str>, Stamp, FixedState>,
     /// Client ids whose wills were published while a node is out of reach, with the time of that.
     wills: HashMap<Arc<str>, Stamp, FixedState>,
-    /// The last return of such a node.
+    /// The last return of a node.
     reunited: Stamp,
 }
 
@@ -109,9 +109,7 @@ impl Registry {
 
     /// The peer can be reached again. Returns the client ids that it claims, sorted.
     pub fn unmask(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
-        if self.out_of_reach.contains(&destination) {
-            self.reunited = now;
-        }
+        self.reunited = now;
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);
         let of_destination = self.claims.iter().filter(|e| e.destination == destination);
@@ -175,10 +173,10 @@ impl Registry {
         self.ended.remove(client).filter(|ended| *ended > stamp)
     }
 
-    /// Notes the publication of a will if its client may be connected to a node out of reach.
-    pub(crate) fn note_will(&mut self, client: &str, now: impl FnOnce() -> Stamp) {
-        if self.is_cut() && self.wills.len() < ENDED_MAX {
-            self.wills.insert(client.into(), now());
+    /// Notes the publication of a will whose client may be connected to a node out of reach.
+    pub(crate) fn note_will(&mut self, client: &str, now: Stamp) {
+        if self.wills.len() < ENDED_MAX {
+            self.wills.insert(client.into(), now);
         }
     }
 

@@ -12,6 +12,7 @@ use crate::access::Verdict;
 /// The upper bits of the 48 that a message has for its time.
 const SEEN: u64 = 1 << 47;
 const SILENT: u64 = 1 << 46;
+const UNHEARD: u64 = 1 << 45;
 /// The distance by which the end of a connection may be ahead of a clock, as the time of a [`Stamp`]: one day.
 const AHEAD: u64 = 86_400_000 << 16;
 /// Milliseconds for which a process may have lived after it was last heard.
@@ -36,6 +37,8 @@ pub(crate) enum End {
     Seen(u64),
     /// Its node has fallen silent, and was last heard at this time.
     Silent(Epoch),
+    /// It has begun at this time, and its node has not been heard since the start of the leader.
+    Unheard(Epoch),
     /// It has begun at this time. If the will is due, the process of its node has ended.
     Open(Epoch),
 }
@@ -77,6 +80,7 @@ impl End {
         match will.view().created {
             Epoch(bits) if bits & SEEN != 0 => End::Seen(bits ^ SEEN),
             Epoch(bits) if bits & SILENT != 0 => End::Silent(Epoch(bits ^ SILENT)),
+            Epoch(bits) if bits & UNHEARD != 0 => End::Unheard(Epoch(bits ^ UNHEARD)),
             began => End::Open(began),
         }
     }
@@ -93,6 +97,7 @@ impl End {
         let created = Epoch(match self {
             End::Seen(time) => SEEN | (time % SEEN),
             End::Silent(heard) => SILENT | (heard.0.max(began.0) % SILENT),
+            End::Unheard(_) => UNHEARD | (began.0 % UNHEARD),
             End::Open(_) => return,
         });
         *will = MessageRef { created, ..view }.to_message();
@@ -123,6 +128,7 @@ impl End {
                     heard.0 << 16,
                 )
             }
+            End::Unheard(began) => End::after(of_node.filter(|known| *known < started), began.0 << 16),
             End::Open(began) => End::after(of_node.filter(is_of_former_process), began.0 << 16),
         };
         Stamp { time, node: WRITER_MIN | client_hash(will.publisher) }
@@ -188,6 +194,9 @@ mod tests {
             (heard, (1, ago(500)), 3, false),
             (heard, (1, ago(2_000)), 1, true),
             (heard, (1, ago(500)), 1, false),
+            (End::Unheard(Epoch(0)), (1, ago(1_001)), 3, true),
+            (End::Unheard(Epoch(0)), (1, ago(999)), 3, false),
+            (End::Unheard(Epoch(0)), (2, ago(1_001)), 3, false),
             (End::Open(Epoch(0)), (1, ago(1_001)), 1, true),
             (End::Open(Epoch(0)), (1, ago(999)), 1, false),
             (End::Open(Epoch(0)), (1, ago(1_001)), 3, false),

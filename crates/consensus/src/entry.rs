@@ -10,7 +10,7 @@ use crate::codec::Raw;
 use crate::journal::Journal;
 use crate::ledger::{EntryHead, Ledger, LogTime, Proposal};
 use crate::log::Log;
-use crate::{Effect, Machine, NodeKey, Position, Written, codec};
+use crate::{Effect, Loss, Machine, NodeKey, Position, Written, codec};
 
 pub(crate) struct Applier<'a, M> {
     pub machine: &'a mut M,
@@ -41,7 +41,7 @@ pub(crate) struct Progress {
 }
 
 enum Step {
-    Lose(NodeKey, Option<u64>),
+    Lose(NodeKey, Loss),
     /// `own` is its number, if it is from this process.
     Apply {
         node: NodeKey,
@@ -81,14 +81,17 @@ impl<M: Machine> Applier<'_, M> {
         }
         machine.begin(position);
         for Proposal { node, run, number, seen, bytes: Raw(bytes) } in proposals.filter(|p| ledger.admit(p)) {
-            steps.extend((number == 1).then_some(Step::Lose(node, None)));
+            steps.extend((number == 1).then_some(Step::Lose(node, Loss::Restarted)));
             let start = Written { bytes: &entry.data, address: 0 }.address_of(bytes) as usize;
             let own = own.filter(|own| (own.node, own.run) == (node, run)).map(|_| number);
             steps.push_back(Step::Apply { node, seen, bytes: start..start + bytes.len(), own });
         }
         for node in lost.iter().chain(&forgotten) {
             ledger.origins.entry(*node).and_modify(|origin| origin.is_lost = true);
-            steps.push_back(Step::Lose(*node, codec::take(&mut heard)));
+            steps.push_back(Step::Lose(
+                *node,
+                codec::take(&mut heard).flatten().map_or(Loss::Unheard, Loss::Silent),
+            ));
         }
         ledger.origins.retain(|node, _| !forgotten.contains(node));
         Some(Progress { position, steps, confirmed: None })
@@ -101,7 +104,7 @@ impl<M: Machine> Applier<'_, M> {
         position.new_blobs = journal.next_blob();
         while let Some(step) = steps.front() {
             let is_done = match step {
-                Step::Lose(node, heard) => machine.lose(*node, *heard, *position),
+                Step::Lose(node, loss) => machine.lose(*node, *loss, *position),
                 Step::Apply { node, seen, bytes, own } => {
                     if own.is_some() {
                         (position.own, *confirmed) = (Some(*node), *own);

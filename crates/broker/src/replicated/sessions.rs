@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
+use consensus::{Blob, Draft, Fork, Loss, Machine, Moves, NodeKey, Position, Size, Work, Written};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
@@ -482,9 +482,13 @@ impl Machine for Sessions {
         false
     }
 
-    fn lose(&mut self, node: NodeKey, heard: Option<u64>, position: Position) -> bool {
+    fn lose(&mut self, node: NodeKey, loss: Loss, position: Position) -> bool {
         self.at = position;
-        let end = heard.map(|unix| End::Silent(Epoch(unix)));
+        let end = match loss {
+            Loss::Restarted => None,
+            Loss::Silent(heard) => Some(End::Silent(Epoch(heard))),
+            Loss::Unheard => Some(End::Unheard(Epoch(0))),
+        };
         let is_done = self.displace_all(node, end);
         if is_done {
             self.orphan_wills(node, end);

@@ -250,7 +250,9 @@ impl Shard {
     ) {
         let (message, staged) =
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
-        self.registry.note_will(client, || fx.stamp());
+        if self.registry.is_cut() {
+            self.registry.note_will(client, fx.stamp());
+        }
         self.source.will_of = owner;
         self.publish_own(&message, Some(End::of(&will.message)), fx);
         self.source.will_of = None;
@@ -275,7 +277,10 @@ impl Shard {
     pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
         let LoggedWill { message: whole, end, node, is_in_charge, .. } = will;
         let message = whole.view();
-        self.registry.note_will(&String::from_utf8_lossy(message.publisher), || fx.stamp());
+        // A peer that this process has never reached does not count as cut off.
+        if self.registry.is_cut() || matches!(end, End::Unheard(_)) {
+            self.registry.note_will(&String::from_utf8_lossy(message.publisher), fx.stamp());
+        }
         self.outbox.wills.published.insert(message.publisher, now);
         if self.is_delayed(message.topic) {
             if is_in_charge {

@@ -133,7 +133,8 @@ impl<M: Machine, T> Group<M, T> {
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
         let mut heard = Vec::new();
         for node in head.lost.iter().chain(&head.forgotten) {
-            codec::put(&mut heard, &now.unix.saturating_sub(self.peers.silence(*node, now.at)));
+            let silence = self.peers.last_status(*node).map(|_| self.peers.silence(*node, now.at));
+            codec::put(&mut heard, &silence.map(|ms| now.unix.saturating_sub(ms)));
         }
         codec::put(&mut entry, &(&head, Proposal::naming(rules, &heard)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {

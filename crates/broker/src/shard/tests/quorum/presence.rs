@@ -64,6 +64,28 @@ fn a_single_node_shows_the_devices_that_have_not_returned_after_a_crash_as_offli
 }
 
 #[test]
+fn two_nodes_that_have_both_crashed_show_only_the_devices_as_online_that_have_returned() {
+    for (is_split, returns) in [(false, false), (false, true), (true, false), (true, true)] {
+        let nodes = Cluster::new(2);
+        let mut old = nodes[1].connect("old").retained_will("state", "offline").open();
+        nodes.wait(3_000);
+        old.retain("state", "online");
+        nodes.wait(100);
+        nodes.iter().for_each(Node::kill);
+        if is_split {
+            nodes.cut(&[0]);
+        }
+        nodes[1].start();
+        let _new = returns.then(|| online(&nodes[1], "new", 0));
+        nodes.wait(100);
+        nodes[0].start();
+        nodes.wait(SETTLE_MS);
+        nodes.heal();
+        all_show(&nodes, if returns { "online" } else { "offline" }, &format!("split: {is_split}"));
+    }
+}
+
+#[test]
 fn the_will_of_a_dead_node_replaces_an_earlier_value_from_another_node() {
     let nodes = Cluster::new(3);
     let _device = nodes[1].connect("device").retained_will("state", "offline").open();
