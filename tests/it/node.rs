@@ -451,7 +451,7 @@ pub fn sessions_of_4_4(node: &Node) {
     let mut text = fs::read_to_string(node.conf()).expect("the release has etc/emqx.conf");
     for (shipped, old) in [
         ("mqtt.session_durability = quorum", ""),
-        ("mqtt.session_alone_after = 10s", ""),
+        ("mqtt.session_alone_after = 3s", ""),
         ("zone.external.max_mqueue_bytes = 1GB", ""),
         ("zone.internal.max_mqueue_bytes = 1GB", ""),
         ("zone.external.max_mqueue_len = 0", "zone.external.max_mqueue_len = 1000"),

@@ -78,6 +78,8 @@ pub enum Passing {
     Subscriptions,
     /// PUBLISH, and acknowledgements of the broker's messages.
     Messages,
+    /// The same and PINGREQ, whose answer then overtakes the others.
+    MessagesAndPings,
 }
 
 /// The driver of a shard.
@@ -102,6 +104,9 @@ pub trait Effects {
     /// Holds back all packets of a connection but those of one kind until [`Effects::resume`]: an answer is outstanding, and
     /// the answers to later packets must not overtake it. A driver that does not hold them back lets answers overtake.
     fn hold_back(&mut self, _conn: ConnId, _but: Passing) {}
+
+    /// Turns a hold with [`Passing::Messages`] into one with [`Passing::MessagesAndPings`].
+    fn let_pings_pass(&mut self, _conn: ConnId) {}
 
     /// Keeps the output of a connection back until all destinations know the routes of this shard.
     fn hold_until_routed(&mut self, _conn: ConnId) {}

@@ -14,7 +14,7 @@
 //! | `rezoning` | new limits for absent sessions |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
-//! | `outbox`, `feed`, `switch_back` | the side of a shard, whose inputs are in `attach`, `replicate`, `fetch`, `adopt` and `switch_back` of `shard/` |
+//! | `outbox`, `patience`, `feed`, `switch_back` | the side of a shard, whose inputs are in `attach`, `replicate`, `fetch`, `adopt` and `switch_back` of `shard/` |
 
 pub(crate) mod admission;
 mod backlog;
@@ -34,6 +34,7 @@ pub(crate) mod outbox;
 mod pace;
 mod packed;
 mod paged;
+pub(crate) mod patience;
 mod patrol;
 pub(crate) mod queue;
 pub(crate) mod records;
@@ -57,6 +58,7 @@ pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
 pub use import::{Import, Known, Remainder};
 pub use item::Mark;
 pub use notice::Notices;
+pub use patience::{long_wait_ms, short_wait_ms};
 pub use patrol::{QueueMetrics, Survey};
 pub use records::{Buffer, Records, Root, Trigger};
 pub use replica::{Output, Replica, ReplicaMetrics};

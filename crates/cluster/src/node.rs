@@ -300,6 +300,12 @@ impl Node {
         id == self.local.id || self.peers.get(&id).is_some_and(|peer| peer.running)
     }
 
+    /// Whether that member has closed its link, and has announced its stop or refuses new connections.
+    pub fn has_ended(&self, id: NodeId) -> bool {
+        let reason = self.peers.get(&id).filter(|peer| !peer.running).and_then(|peer| peer.down_reason);
+        matches!(reason, Some(DownReason::Refused | DownReason::Stopped))
+    }
+
     /// Running members whose clocks and this node's differ by more than [`crate::replica::SKEW_MAX`], with the milliseconds by
     /// which each is ahead.
     pub fn clocks_apart(&self) -> impl Iterator<Item = (&NodeName, i64)> {

@@ -18,7 +18,7 @@ impl Settings {
         if !zones.keys().all(|zone| is_chosen(zone)) {
             lines.push(
                 "mqtt.session_durability is not set, so a restart loses persistent sessions and their acknowledged messages. \
-                 To keep them, add `mqtt.session_durability = quorum` and `mqtt.session_alone_after = 10s`"
+                 To keep them, add `mqtt.session_durability = quorum` and `mqtt.session_alone_after = 3s`"
                     .to_owned(),
             );
         }

@@ -200,7 +200,7 @@ fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
         ..Zone::default()
     };
     assert_eq!(**zone, durable);
-    assert_eq!(settings.broker.session_alone_after, Some(Duration::from_secs(10)));
+    assert_eq!(settings.broker.session_alone_after, Some(Duration::from_secs(3)));
     let inner = &settings.listeners[1].zone;
     assert_eq!(
         (inner.max_inflight, inner.max_mqueue_len, inner.max_mqueue_bytes, inner.bypass_auth_plugins),

@@ -10,7 +10,7 @@ use crate::codec::{self, Raw};
 use crate::id::{GroupId, Rack, ReplicaId};
 use crate::journal::Head;
 use crate::ledger::Proposal;
-use crate::lineage::Prefix;
+use crate::lineage::{Prefix, Usage};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
@@ -107,6 +107,14 @@ pub(crate) struct Status {
     /// See [`crate::Group::excess`].
     #[serde(deserialize_with = "codec::or_default")]
     pub has_too_many_blobs: bool,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub usage: Usage,
+    /// For a history that has served nobody: the log that it continues, and the last entry that was committed there.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub parent: Option<(GroupId, u64)>,
+    /// Its disk is stuck with errors, and not only slow.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub is_failing: bool,
 }
 
 /// The part of a status that is about its receiver.

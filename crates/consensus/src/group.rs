@@ -1,5 +1,6 @@
 //! The part of one node in the group. Inputs are methods. [`Group::turn`] does the work that they have caused.
 
+mod alone;
 mod apply;
 mod catch_up;
 mod checkpoints;
@@ -8,6 +9,7 @@ mod founding;
 mod install;
 mod lead;
 mod loads;
+mod outlook;
 mod reads;
 mod report;
 mod shortage;
@@ -30,12 +32,13 @@ use crate::ledger::{Ledger, Proposal};
 use crate::lineage::Lineage;
 use crate::notes::{Heard, Moment, Notes};
 use crate::peers::Peers;
-use crate::proposals::Proposals;
+use crate::proposals::{Proposals, Purpose};
 use crate::{Effect, Event, Fork, Machine, NodeKey, Now, Recovery, Standing, Uptime};
 use checkpoints::Checkpoints;
 use install::Incoming;
 use lead::Leadership;
 use loads::Loads;
+pub use outlook::Outlook;
 use reads::Reads;
 pub use report::{Report, Role};
 pub use slow_disk::SlowDisk;
@@ -64,13 +67,21 @@ pub struct Setup {
     pub slice: u64,
     /// Bytes a second that a leader sends from its disk.
     pub move_rate: Option<u64>,
-    /// Milliseconds after which one of two nodes goes on without the other.
+    /// Milliseconds after which one of two nodes goes on without the other, if that is silent. See `group/alone.rs`.
     pub alone_after: Option<u64>,
     /// The latest version of the machine's rules that this node knows, counted from 0. Each entry names the latest one that all
     /// replicas know.
     pub rules: u8,
     /// Of the host, at the time 0 of [`Now::at`].
     pub uptime: Uptime,
+}
+
+/// The time in which this node lacks the other one of two.
+#[derive(Clone, Copy)]
+struct Countdown {
+    since: u64,
+    /// It never moves back: a new process of the other node has to send a status to end the countdown.
+    until: u64,
 }
 
 /// `T`: the tag by which the user knows a proposal.
@@ -101,8 +112,9 @@ pub struct Group<M: Machine, T> {
     incoming: Option<Incoming<M::Loader>>,
     /// The time since which it is up to this node to found the next generation.
     heir_since: Option<u64>,
-    /// The time since which the other one of two nodes is silent.
-    alone_since: Option<u64>,
+    countdown: Option<Countdown>,
+    /// The id before a start with an incomplete last write. A power cut does that to a voter that has missed nothing.
+    torn_id: Option<ReplicaId>,
     /// The journal was intact at the start, and no other replica existed.
     was_only_copy: bool,
     /// The term of a leader whose log contradicts this one, and since when.
@@ -150,7 +162,8 @@ impl<M: Machine, T> Group<M, T> {
             own_term: 0,
             incoming: None,
             heir_since: None,
-            alone_since: None,
+            countdown: None,
+            torn_id: None,
             was_only_copy: false,
             contradicted: None,
             may_found: true,
@@ -169,7 +182,9 @@ impl<M: Machine, T> Group<M, T> {
                 group.resume(stored, notes.written, now);
                 group.proposals.push_salvaged();
                 if is_damaged || (is_torn && has_others) {
+                    let id = group.replica;
                     group.give_up_id(Event::Damaged, now);
+                    group.torn_id = (!is_damaged && !is_copy).then_some(id);
                 } else if is_copy && has_others {
                     group.give_up_id(Event::OldCopy, now);
                 }
@@ -219,8 +234,15 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Has all replicas apply these bytes once, after all earlier proposals of this node.
-    pub fn propose(&mut self, tag: T, bytes: Vec<u8>) {
-        self.proposals.push(Some(tag), self.applied(), bytes);
+    pub fn propose(&mut self, tag: T, bytes: Vec<u8>)
+    where
+        T: Purpose,
+    {
+        let is_for_client = tag.is_for_client() && !bytes.is_empty();
+        if is_for_client {
+            self.note_use();
+        }
+        self.proposals.push(Some(tag), self.applied(), bytes, is_for_client);
     }
 
     /// The proposals that are not applied yet. If one is changed, all replicas apply the old one or all the new one.
@@ -287,12 +309,14 @@ impl<M: Machine, T> Group<M, T> {
                 if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group)
                 {
                     engine.learn_commit(status.applied);
+                    self.note_use();
                 }
             }
             Frame::Raft(group, message) if self.is_part_of(group, now) => {
                 self.step(from, &message, bytes, now)
             }
             Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
+                self.note_use();
                 if let Some(leadership) = &mut self.leadership {
                     leadership.queue(proposal.with(proposal.bytes.keep(bytes)));
                 }
@@ -425,6 +449,9 @@ impl<M: Machine, T> Group<M, T> {
             memory_free: Some(self.capacity.memory_for_heavy()),
             has_reserve: self.has_reserve(),
             has_too_many_blobs: self.has_too_many_blobs(),
+            usage: self.lineage.usage,
+            parent: self.lineage.parent_of_unserved(),
+            is_failing: self.is_stuck(now) && !self.capacity.is_writable,
         };
         let is_known = |(told, at): (Status, u64)| {
             // The steps of a stop wait for statuses.

@@ -11,7 +11,7 @@ use crate::archive::Archive;
 use crate::frame::RaftEntry;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::Ledger;
-use crate::lineage::Lineage;
+use crate::lineage::{Lineage, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::Notes;
 use crate::{Effect, codec};
@@ -20,9 +20,11 @@ use crate::{Effect, codec};
 pub(crate) const FORMAT: u8 = 2;
 /// The bytes of a record begin so far behind its address. The driver has its length and checksum there.
 pub const RECORD_HEADER_BYTES: u64 = 20;
-/// The first byte of a record: a [`Turn`] and perhaps [`Notes`], or blobs that are in no entry.
+/// The first byte of a record: a [`Turn`] and perhaps [`Notes`], blobs that are in no entry, or the mark of
+/// [`Usage::Served`], which earlier versions skip.
 const TURN: u8 = 0;
 const BLOBS: u8 = 1;
+pub(crate) const USED: u8 = 2;
 /// A disk counts as stuck when a sync has taken so long. A sync may have to wait as long for the one before.
 pub(crate) const STUCK_MS: u64 = 2_000;
 /// Milliseconds after the last sync for which the times of the last syncs count.
@@ -92,15 +94,17 @@ pub(crate) struct Opening<'a> {
     #[serde(borrow)]
     pub turn: Turn<'a>,
     pub locations: Vec<Location>,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub usage: Usage,
 }
 
 impl<'a> Opening<'a> {
     pub fn new(address: u64, head: Head, replica: ReplicaId, log: &'a Log) -> Opening<'a> {
         let (entries, locations) =
             log.located_since(head.index).map(|(e, at)| (RaftEntry::from(e), *at)).unzip();
-        let (turn, (lineage, notes)) =
+        let (turn, (lineage, notes, usage)) =
             (Turn { state: State::new(replica, &log.state), entries }, Default::default());
-        Opening { address, head, lineage, notes, archive: log.archive.clone(), turn, locations }
+        Opening { address, head, lineage, notes, archive: log.archive.clone(), turn, locations, usage }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -160,6 +164,10 @@ impl Journal {
         let mut record = vec![TURN];
         codec::put(&mut record, &(Turn { state, entries: Vec::new() }, notes));
         self.push(vec![record.into()], out);
+    }
+
+    pub fn append_use(&mut self, out: &mut Vec<Effect>) {
+        self.push(vec![Bytes::from_static(&[USED])], out);
     }
 
     /// The address that the bytes of the next [`Journal::append_blobs`] get.

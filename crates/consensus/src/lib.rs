@@ -35,12 +35,13 @@ pub use capacity::{Capacity, Shortage};
 pub use effect::{Checkpoint, Effect, Event, Read};
 pub use format_1::Conversion;
 pub use frame::Marks;
-pub use group::{Group, Report, Role, Setup, SlowDisk};
+pub use group::{Group, Outlook, Report, Role, Setup, SlowDisk};
 pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::Fork;
 pub use machine::{Image, Loss, Machine, Position, Size, Work};
 pub use peers::Standing;
+pub use proposals::Purpose;
 pub use recovery::Recovery;
 
 /// The format of frames and entries.

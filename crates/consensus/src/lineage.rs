@@ -27,6 +27,20 @@ pub(crate) struct Lineage {
     /// The logs that this one continues, the oldest first. Format 1 does not tell them.
     pub ancestors: Vec<Prefix>,
     pub founding: Option<Founding>,
+    /// A checkpoint has it at the end of its opening, where earlier versions ignore it.
+    #[serde(skip)]
+    pub usage: Usage,
+}
+
+/// The use that clients have made of a history since its node went on alone. Of two histories the more used one stays (ADR 0063).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Usage {
+    Unused,
+    /// Clients have held their sessions, and have asked for nothing.
+    Connected,
+    /// Also each history that did not begin alone, or that another node has shared.
+    #[default]
+    Served,
 }
 
 /// This replica has founded its generation.
@@ -46,11 +60,17 @@ impl Lineage {
         self.founding = Some(founding);
     }
 
+    /// See [`crate::frame::Status::parent`].
+    pub fn parent_of_unserved(&self) -> Option<(GroupId, u64)> {
+        let Prefix(group, (_, index)) = self.founding.filter(|_| self.usage < Usage::Served)?.committed;
+        Some((group, index))
+    }
+
     /// Damaged entries of the log `of` are skipped, so the state is not that of the log any more. Returns the least of all
     /// histories, which any other one replaces.
     pub fn leave_gap(&mut self, of: GroupId) -> GroupId {
         if self.before_gap(of).is_none() {
-            *self = Lineage { ancestors: vec![Prefix(of, (0, 0))], founding: None };
+            *self = Lineage { ancestors: vec![Prefix(of, (0, 0))], ..Lineage::default() };
         }
         least(of)
     }

@@ -105,6 +105,10 @@ pub trait Machine {
     fn skip_entries(&mut self);
     /// Proposals that bring the urgent part of this state into a history that replaces it. The driver imports the rest.
     fn salvage(&self, fork: Fork) -> Vec<Vec<u8>>;
+    /// The part of those that tells of output since the fork. It is all that remains of a history that no client has used.
+    fn salvage_output(&self, fork: Fork) -> Vec<Vec<u8>>;
+    /// True if clients of this node hold a part of the state.
+    fn has_clients(&self, node: NodeKey) -> bool;
 
     fn take_work(&mut self) -> Work;
     /// Called in each turn.

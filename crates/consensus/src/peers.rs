@@ -15,10 +15,18 @@ pub enum Standing {
     Running,
     /// A member that has stopped or cannot be reached.
     Down,
+    /// A member whose process has ended while this node was connected to it.
+    Ended,
     /// Removed after a long absence. It may still run behind a network split, and return.
     Absent,
     /// It has left, was forced out, or has lost its disk. It never returns.
     Gone,
+}
+
+impl Standing {
+    pub fn is_member(self) -> bool {
+        matches!(self, Standing::Running | Standing::Down | Standing::Ended)
+    }
 }
 
 /// Sorted by node. Each turn goes through all of them several times.
@@ -126,7 +134,7 @@ impl Peers {
 
 impl Peer {
     fn is_member(&self) -> bool {
-        matches!(self.standing, Standing::Running | Standing::Down)
+        self.standing.is_member()
     }
 
     fn recent(&self, now: u64) -> Option<&Status> {

@@ -9,11 +9,18 @@ use bytes::Bytes;
 const WINDOW_BYTES: usize = 4 << 20;
 const RESEND_MS: u64 = 500;
 
+/// The tag by which the user of a group knows a proposal.
+pub trait Purpose {
+    /// False for upkeep that each history does by itself. A history that has nothing else is not worth an import.
+    fn is_for_client(&self) -> bool;
+}
+
 pub(crate) struct Waiting<T> {
     /// `None` for the group's own proposals, such as the empty one with which a run begins.
     pub tag: Option<T>,
     pub seen: u64,
     pub bytes: Bytes,
+    is_for_client: bool,
 }
 
 pub(crate) struct Proposals<T> {
@@ -34,7 +41,7 @@ pub(crate) struct Proposals<T> {
 
 impl<T> Proposals<T> {
     pub fn new(salvaged: Vec<Vec<u8>>) -> Proposals<T> {
-        let waiting = [Waiting { tag: None, seen: 0, bytes: Bytes::new() }].into();
+        let waiting = [Waiting { tag: None, seen: 0, bytes: Bytes::new(), is_for_client: false }].into();
         Proposals {
             waiting,
             confirmed: Vec::new(),
@@ -48,8 +55,12 @@ impl<T> Proposals<T> {
         }
     }
 
-    pub fn push(&mut self, tag: Option<T>, seen: u64, bytes: Vec<u8>) {
-        self.waiting.push_back(Waiting { tag, seen, bytes: bytes.into() });
+    pub fn push(&mut self, tag: Option<T>, seen: u64, bytes: Vec<u8>, is_for_client: bool) {
+        self.waiting.push_back(Waiting { tag, seen, bytes: bytes.into(), is_for_client });
+    }
+
+    pub fn has_work_of_clients(&self) -> bool {
+        self.waiting.iter().any(|waiting| waiting.is_for_client)
     }
 
     /// The salvaged state goes first, as the proposals that wait were made for it.
@@ -58,7 +69,7 @@ impl<T> Proposals<T> {
             (self.sent, self.last_salvaged) = (0, self.applied + self.salvaged.len() as u64);
         }
         for bytes in self.salvaged.drain(..).rev() {
-            self.waiting.push_front(Waiting { tag: None, seen: 0, bytes: bytes.into() });
+            self.waiting.push_front(Waiting { tag: None, seen: 0, bytes: bytes.into(), is_for_client: true });
         }
     }
 
@@ -85,7 +96,7 @@ impl<T> Proposals<T> {
     pub fn confirm(&mut self, applied: u64, now: u64) {
         if applied < self.applied {
             (self.sent, self.last_salvaged) = (0, self.last_salvaged.saturating_sub(self.applied - applied));
-            self.push(None, 0, Vec::new());
+            self.push(None, 0, Vec::new(), false);
         }
         let count = applied.saturating_sub(self.applied).min(self.waiting.len() as u64);
         for done in self.waiting.drain(..count as usize) {

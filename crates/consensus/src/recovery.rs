@@ -5,9 +5,9 @@ use raft::eraftpb::{Entry, EntryType};
 
 use crate::entry::{self, Applier};
 use crate::id::{GroupId, ReplicaId};
-use crate::journal::{FORMAT, Journal, Location, Opening, RECORD_HEADER_BYTES, Turn};
+use crate::journal::{FORMAT, Journal, Location, Opening, RECORD_HEADER_BYTES, Turn, USED};
 use crate::ledger::Ledger;
-use crate::lineage::Lineage;
+use crate::lineage::{Lineage, Usage};
 use crate::log::Log;
 use crate::notes::Notes;
 use crate::{Effect, FORMAT_2_RULES, Fork, Machine, Moves, Written, codec};
@@ -58,7 +58,7 @@ impl<M: Machine> Recovery<M> {
     /// has written it: the node must not start then.
     pub fn checkpoint(&mut self, mut pieces: impl Iterator<Item = Vec<u8>>) -> Option<u64> {
         let first = pieces.next()?;
-        let Opening { address, head, lineage, notes, archive, turn, locations } =
+        let Opening { address, head, lineage, notes, archive, turn, locations, usage } =
             codec::take(&mut first.strip_prefix(&[FORMAT])?)?;
         let mut loader = self.machine.loader();
         pieces.all(|piece| M::load(&mut loader, &piece, &Moves::default())).then_some(())?;
@@ -75,7 +75,7 @@ impl<M: Machine> Recovery<M> {
             replica,
             log,
             ledger,
-            lineage,
+            lineage: Lineage { usage, ..lineage },
             checkpoint,
             next,
             has_others,
@@ -91,6 +91,9 @@ impl<M: Machine> Recovery<M> {
         let written = Written { bytes, address: address + RECORD_HEADER_BYTES };
         let end = written.address + bytes.len() as u64;
         self.is_damaged |= std::mem::replace(&mut stored.next, end) != address;
+        if bytes == [USED] {
+            stored.lineage.usage = Usage::Served;
+        }
         let Some((turn, notes)) = Turn::decode(bytes) else { return };
         if let Some(notes) = notes {
             self.notes = notes;

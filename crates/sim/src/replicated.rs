@@ -223,12 +223,6 @@ impl Replicated {
         self.owed_micros %= 1_000;
     }
 
-    /// True while it gets a snapshot.
-    pub fn is_receiving(&self) -> bool {
-        let metrics = self.replica.as_ref().and_then(|it| it.metrics(consensus::Now { at: 0, unix: 0 }));
-        metrics.is_some_and(|metrics| metrics.group.snapshot_bytes.is_some())
-    }
-
     /// A shortage may be over within a turn.
     pub fn was_memory_short(&self) -> bool {
         self.settings.memory_max.is_some_and(|limit| 100 * self.memory_peak >= SHORT_FROM * limit)

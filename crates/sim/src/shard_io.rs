@@ -62,7 +62,7 @@ pub struct Socket {
     pub paused: bool,
     /// Its next PUBLISH has waited for a buffer since then, and is refused after so many milliseconds.
     pub blocked_since: Option<u64>,
-    pub quorum_wait: u64,
+    pub quorum_wait: Option<std::time::Duration>,
     pub ended: Option<Cause>,
 }
 

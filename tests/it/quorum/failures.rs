@@ -1,9 +1,11 @@
 //! Nodes and disks fail.
 
 use std::fs;
+use std::time::Duration;
 
 use super::*;
 use crate::disk::with_failing_syncs;
+use crate::http_api::{API, send};
 
 #[test]
 fn sessions_survive_the_death_of_all_nodes_at_once() {
@@ -93,4 +95,39 @@ fn an_absent_node_and_an_absent_client_do_not_keep_the_log() {
     nodes[2].kill();
     nodes[2].start();
     gets(&nodes[0], &mut resumed(&nodes[2], "device"), 1..=5);
+}
+
+#[test]
+fn a_disk_that_hangs_for_seven_seconds_refuses_neither_a_client_nor_the_api() {
+    let stall = |mode: &str| {
+        let mut node = Node::new();
+        let switch = node.root.join("hang");
+        node.preload("failing_sync");
+        node.env("HANGING_SYNC", switch.to_str().expect("text"));
+        node.set("mqtt.session_durability", mode);
+        node.start();
+        device(&node, "device").subscribe("t", 1);
+        let mut publisher = node.connect("publisher").keep_alive(10).open();
+        fs::write(&switch, "").expect("written");
+        publisher.send_publish("t", b"1", 1, false, vec![]);
+        publisher.send_raw(&[0xc0, 0]);
+        std::thread::scope(|scope| {
+            let body = r#"{"topic": "t", "payload": "2", "qos": 1}"#;
+            let post = scope.spawn(|| send(&node, API, "admin:public", "POST /api/v4/mqtt/publish", body));
+            // With `local` the whole output of a connection waits.
+            let early = if mode == "quorum" { Some(publisher.packet()) } else { None };
+            let rest = publisher.packet_within(Duration::from_secs(if early.is_some() { 2 } else { 7 }));
+            fs::remove_file(&switch).expect("removed");
+            assert!(
+                early.is_none_or(|packet| packet == Packet::Pingresp) && rest.is_none(),
+                "{mode}: {rest:?}"
+            );
+            assert_eq!(post.join().expect("no panic").json()["code"], 0, "{mode}");
+        });
+        assert!(matches!(publisher.packet(), Packet::Puback { code: 0, .. }), "{mode}");
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| stall("local"));
+        stall("quorum");
+    });
 }

@@ -43,7 +43,7 @@ fn one_of_two_nodes_goes_on_while_the_disk_of_the_other_is_stuck() {
         let mut nodes = [Node::new(), Node::new()];
         let switch = with_failing_syncs(&mut nodes[stuck]);
         for node in &mut nodes {
-            node.set("mqtt.session_alone_after", "2s");
+            node.set("mqtt.session_alone_after", "1s");
             node.set("mqtt.session_quorum_wait", "60s");
             node.start();
         }

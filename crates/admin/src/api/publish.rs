@@ -250,8 +250,7 @@ async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let text = "the node is busy and has published nothing; try again";
     let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
     let text = "no quorum of disks has confirmed the messages, or the disk of this node fails; they may still arrive";
-    if tokio::time::timeout(node.settings().broker.session_quorum_wait, receipt.confirmed()).await == Ok(true)
-    {
+    if receipt.confirmed_in_time(node).await {
         Ok(())
     } else {
         Err(refused(DropReason::NoQuorum, "no_quorum", text))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::{Contents, NodeKey};
+use consensus::{Contents, NodeKey, Outlook};
 use mqtt::Message;
 
 use super::admission::{Allowance, FilterSums, Scarcity};
@@ -24,6 +24,7 @@ pub struct Notices(pub(crate) Vec<Notice>);
 pub(crate) enum Notice {
     Mode(Mode),
     HasRules3(bool),
+    Outlook(Outlook),
     /// `None`: any client id may have a session.
     Ids(Option<[IdFilter; 2]>),
     Scarcity(Scarcity),

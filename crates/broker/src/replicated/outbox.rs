@@ -16,6 +16,7 @@ use super::feed::{Feed, Fetches, Reader};
 use super::id_filter::IdFilter;
 use super::item::Delivery;
 use super::notice::{Attached, Backlog, Mode};
+use super::patience::Patience;
 use super::records::{self, Buffer};
 use super::request::{
     Address, Batch, Change, Checked, Extension, Handle, Probe, Publisher, Request, withdraw,
@@ -81,6 +82,8 @@ pub(crate) struct Wait {
     pub serial: u64,
     pub since: Now,
     pub until: Now,
+    /// [`Patience`] may let it last longer.
+    pub is_patient: bool,
     pub then: Then,
 }
 
@@ -162,6 +165,7 @@ pub(crate) struct WillCopies {
 pub(crate) struct Outbox {
     pub mode: Mode,
     pub has_rules_3: bool,
+    pub patience: Patience,
     /// The last change of the mode, or loss of notices.
     pub disturbed_at: Now,
     /// Of the sessions, and of the copies of wills.
@@ -448,7 +452,15 @@ impl Outbox {
         let since = attachment.received.max(attachment.backlog.end);
         if !std::mem::replace(&mut attachment.awaits_retained, true) {
             let (batch, never) = (self.next_batch(), Now(u64::MAX));
-            self.wait(Wait { batch, slot, serial, since: never, until: never, then: Then::Retained });
+            self.wait(Wait {
+                batch,
+                slot,
+                serial,
+                since: never,
+                until: never,
+                is_patient: false,
+                then: Then::Retained,
+            });
         }
         self.change(slot, Change::Retained { message: Checked(message.as_bytes()), options, since });
     }
@@ -612,7 +624,8 @@ impl Outbox {
 
     /// Takes all waits of the connections of which one is overdue, and withdraws their requests.
     pub fn take_overdue(&mut self, now: Now) -> VecDeque<Wait> {
-        let mut refused: Vec<u64> = self.waits.iter().filter(|w| w.until <= now).map(|w| w.serial).collect();
+        let is_overdue = |w: &&Wait| w.until <= now && !(w.is_patient && self.patience.extends(w.since, now));
+        let mut refused: Vec<u64> = self.waits.iter().filter(is_overdue).map(|w| w.serial).collect();
         if refused.is_empty() {
             return VecDeque::new();
         }

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, Capacity, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Setup,
-    Standing, codec,
+    Bytes, Capacity, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Outlook, Purpose, Recovery,
+    Report, Setup, Standing, codec,
 };
 
 use super::buffers::Consumers;
 use super::copies::Copying;
 use super::id_filter::IdFilter;
 use super::notice::{Answer, Held, Mode, Notice, Notices};
+use super::patience::LONG_MS;
 use super::patrol::{self, Patrol, QueueMetrics, Survey};
 use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
 use super::rezoning::Rezoning;
@@ -28,7 +29,8 @@ const START_MS: u64 = 3_000;
 const ROUTES_MS: u64 = 3_000;
 /// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the Raft log.
 const BEHIND_MS: u64 = 500;
-/// Milliseconds after which a node that cannot follow the leader sends its clients to the other nodes.
+/// Milliseconds after which a node that cannot follow the leader sends its clients to the other nodes. The time in which
+/// its disk or a snapshot keeps it does not count, up to [`LONG_MS`].
 const LEFT_OUT_MS: u64 = 3_000;
 /// Milliseconds for which shards can read messages that have left their queues, at least.
 const LOAN_MS: u64 = 30_000;
@@ -48,6 +50,12 @@ pub(super) enum Tag {
     Limits,
     Buffer { query: u64, count: u64 },
     Claim(Arc<str>),
+}
+
+impl Purpose for Tag {
+    fn is_for_client(&self) -> bool {
+        matches!(self, Tag::Shard { .. } | Tag::Import | Tag::Copies { .. } | Tag::Buffer { .. })
+    }
 }
 
 /// The results of a turn.
@@ -114,7 +122,10 @@ pub struct Replica {
     ids: Option<[IdFilter; 2]>,
     /// An entry with a subscription that another node has and this one has not, and since when.
     behind: Option<(u64, u64)>,
-    left_out_since: Option<u64>,
+    /// The time since which the node is left out, and the time at which its clients have to go.
+    left_out: Option<(u64, u64)>,
+    /// As the shards have it.
+    outlook: Option<Outlook>,
     /// The reads of the shards by their tickets: the shard, and its number of the read.
     fetches: BTreeMap<u64, (u16, u64)>,
     patrol: Patrol,
@@ -146,7 +157,8 @@ impl Replica {
             has_rules_3: false,
             ids: None,
             behind: None,
-            left_out_since: None,
+            left_out: None,
+            outlook: None,
             fetches: BTreeMap::new(),
             patrol: Patrol::new(now),
             patrol_at: 0,
@@ -504,7 +516,7 @@ impl Replica {
     fn reset(&mut self) {
         self.tell_all(|| Notice::Reset);
         // The snapshot may have attached sessions for connections that never heard of it.
-        if self.sessions().attached.range((self.node, 0)..=(self.node, u32::MAX)).next().is_some() {
+        if self.sessions().has_clients(self.node) {
             self.propose(&Request::Reset);
         }
     }
@@ -530,13 +542,16 @@ impl Replica {
     /// True once for each time that the node has been left out for long.
     fn is_left_out(&mut self, now: Now) -> bool {
         if !self.group.is_left_out(now) {
-            self.left_out_since = None;
+            self.left_out = None;
             return false;
         }
-        let since = self.left_out_since.get_or_insert(now.at);
-        let is_long = now.at.saturating_sub(*since) >= LEFT_OUT_MS;
+        let (since, until) = self.left_out.get_or_insert((now.at, now.at + LEFT_OUT_MS));
+        if *until < u64::MAX && self.group.is_catching_up(now) {
+            *until = (now.at + LEFT_OUT_MS).min(*since + LONG_MS);
+        }
+        let is_long = now.at >= *until;
         if is_long {
-            *since = u64::MAX;
+            *until = u64::MAX;
         }
         is_long
     }
@@ -568,6 +583,10 @@ impl Replica {
         let has_rules_3 = self.sessions().has_rules_3();
         if std::mem::replace(&mut self.has_rules_3, has_rules_3) != has_rules_3 {
             self.tell_all(|| Notice::HasRules3(has_rules_3));
+        }
+        let outlook = self.group.outlook(now);
+        if self.outlook.replace(outlook) != Some(outlook) {
+            self.tell_all(|| Notice::Outlook(outlook));
         }
         if mode == Mode::Off {
             self.group.withdraw();

@@ -556,6 +556,14 @@ impl Machine for Sessions {
         self.import_subscriptions(fork).into_iter().chain(self.salvage_wills(fork.index)).collect()
     }
 
+    fn salvage_output(&self, fork: Fork) -> Vec<Vec<u8>> {
+        self.salvage_wills(fork.index).into_iter().collect()
+    }
+
+    fn has_clients(&self, node: NodeKey) -> bool {
+        self.attached.range((node, 0)..=(node, u32::MAX)).next().is_some()
+    }
+
     fn take_work(&mut self) -> Work {
         std::mem::take(&mut self.work)
     }

@@ -15,6 +15,7 @@ pub fn standings(node: &Node) -> impl Iterator<Item = (&Member, Standing)> {
     node.member_records().filter(move |member| member.id != own).map(move |member| {
         let standing = match member.state {
             State::Member if node.is_running(member.id) => Standing::Running,
+            State::Member if node.has_ended(member.id) => Standing::Ended,
             State::Member => Standing::Down,
             State::Cleaned if !has_successor(member) => Standing::Absent,
             State::Cleaned | State::Left | State::ForcedOut | State::Replaced => Standing::Gone,

@@ -57,7 +57,7 @@ impl Client {
 impl Shard {
     /// True if the cluster has replicated sessions, or is about to.
     #[inline]
-    pub(super) fn has_log(&self) -> bool {
+    pub fn has_log(&self) -> bool {
         self.outbox.mode != Mode::Off
     }
 
@@ -194,9 +194,9 @@ impl Shard {
 
     /// True if this node has been in touch with the others since a CONNECT came. The claim of a newer one would have ended it.
     pub(super) fn is_still_newest(&self, slot: u32, since: Now, now: Now) -> bool {
-        let limit = self.clients[slot].zone.session_quorum_wait.as_millis() as u64;
+        let may_wait = self.may_wait(self.clients[slot].zone.session_quorum_wait, since, now);
         let is_steady = self.outbox.mode == Mode::Ready && self.outbox.disturbed_at < since;
-        is_steady && self.settings.registry && !self.registry.is_cut() && now.since(since) < limit
+        is_steady && self.settings.registry && !self.registry.is_cut() && may_wait
     }
 
     /// Returns whether the session existed before.

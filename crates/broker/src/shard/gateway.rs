@@ -151,7 +151,7 @@ impl Shard {
     pub(super) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.outbox.hurry();
         let (client, batch) = (&self.clients[slot], self.outbox.latest_batch());
-        let until = now.plus(client.zone.session_quorum_wait.as_millis() as u64);
+        let until = now.plus(crate::replicated::short_wait_ms(client.zone.session_quorum_wait));
         let first = Pings { slot, batch, until, count: 0 };
         let earlier = self.outbox.pings.remove(&client.serial).unwrap_or(first);
         self.answer_or_keep(client.serial, Pings { batch, count: earlier.count + 1, ..earlier }, now, fx);

@@ -67,7 +67,15 @@ impl Shard {
     fn when_applied(&mut self, slot: u32, then: Then, now: Now) -> u64 {
         let (serial, until) = (self.clients.next_serial(), now.plus(LAG_MS));
         self.outbox.extension(&Extension::Barrier);
-        self.outbox.wait(Wait { batch: self.outbox.next_batch(), slot, serial, since: now, until, then });
+        self.outbox.wait(Wait {
+            batch: self.outbox.next_batch(),
+            slot,
+            serial,
+            since: now,
+            until,
+            is_patient: false,
+            then,
+        });
         serial
     }
 

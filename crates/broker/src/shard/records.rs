@@ -1,6 +1,7 @@
 //! The records of observers go into the Raft log, and the answer to their message waits for them (ADR 0043).
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use mqtt::packet::Publish;
 use mqtt::session::AckTicket;
@@ -14,6 +15,7 @@ use crate::effects::{Effects, Ticket};
 use crate::event::{Event, Profile};
 use crate::replicated::notice::Mode;
 use crate::replicated::records::{Buffer, Recording, Records, Root, Trigger};
+use crate::replicated::short_wait_ms;
 
 /// The side of the driver.
 impl Shard {
@@ -30,6 +32,14 @@ impl Shard {
             .then_some(DropReason::BufferFull)
             .or(self.log_blockage())
             .or(self.outbox.scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
+    }
+
+    /// True if a PUBLISH that has met a blockage at that time may wait on. `setting` is `session_quorum_wait`.
+    pub fn may_wait_for_buffer(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
+        match self.log_blockage() {
+            Some(_) => self.may_wait(setting, since, now),
+            None => now.since(since) < short_wait_ms(setting),
+        }
     }
 
     fn log_blockage(&self) -> Option<DropReason> {

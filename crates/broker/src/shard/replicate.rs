@@ -1,6 +1,7 @@
 //! Messages into the Raft log and out of it, and the answers that wait until a quorum of disks has a request.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use mqtt::packet::{Ack, AckKind};
 use mqtt::session::{AckTicket, Burst, Request, Session};
@@ -19,7 +20,7 @@ use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::packet_id;
 use crate::replicated::request::{self, Address, Change, Extension, Publisher};
-use crate::replicated::{Batch, Notices};
+use crate::replicated::{Batch, Notices, short_wait_ms};
 use crate::subscription::Subscription;
 use crate::targets::Targets;
 
@@ -42,6 +43,7 @@ impl Shard {
                     }
                 }
                 Notice::HasRules3(has_rules_3) => self.outbox.has_rules_3 = has_rules_3,
+                Notice::Outlook(outlook) => self.outbox.patience.set(outlook, now),
                 Notice::Scarcity(scarcity) => self.outbox.scarcity = scarcity,
                 Notice::Weights(weights) => self.outbox.weights = weights,
                 Notice::Allowance(allowance) => self.outbox.allowance = allowance,
@@ -148,6 +150,12 @@ impl Shard {
         self.outbox.is_confirmed(batch)
     }
 
+    /// True if a request that has waited for the Raft log since that time may wait on. `setting` is `session_quorum_wait`.
+    pub fn may_wait(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
+        now.since(since) < short_wait_ms(setting)
+            || (setting.is_none() && self.outbox.patience.extends(since, now))
+    }
+
     /// False while too much waits for the Raft log.
     pub fn log_has_capacity(&self) -> bool {
         !self.outbox.is_crowded()
@@ -213,6 +221,7 @@ impl Shard {
                 self.refuse_overdue(wait, now, fx);
             }
             self.answer_pings(now, fx);
+            self.let_pings_pass(now, fx);
             self.send_wills(now, fx);
             self.adopt_some(now, fx);
         }
@@ -221,10 +230,26 @@ impl Shard {
 
 /// Requests, and the end of their waits.
 impl Shard {
+    /// A PINGREQ waits behind earlier answers for half of the keep-alive. A client that gets no PINGRESP would end its connection.
+    fn let_pings_pass(&self, now: Now, fx: &mut impl Effects) {
+        for wait in self.outbox.waits.iter().filter(|wait| now.since(wait.since) >= 500) {
+            if let Some(conn) = self.clients.still_connected(wait.slot, wait.serial)
+                && (1..=now.since(wait.since) / 500).contains(&self.clients[wait.slot].info.keepalive.into())
+            {
+                fx.let_pings_pass(conn);
+            }
+        }
+    }
+
     /// Does `then` when all requests so far are on a quorum of disks.
     pub(super) fn wait_for_log(&mut self, slot: u32, serial: u64, then: Then, now: Now) {
-        let until = now.plus(self.clients[slot].zone.session_quorum_wait.as_millis() as u64);
-        self.outbox.wait(Wait { batch: self.outbox.next_batch(), slot, serial, since: now, until, then });
+        let setting = self.clients[slot].zone.session_quorum_wait;
+        // These hold up a client id or a connection, and no client is refused at their end.
+        let is_hold =
+            matches!(then, Then::Release(_) | Then::ReleaseApplied(_) | Then::Read(_) | Then::Adopt);
+        let is_patient = setting.is_none() && !is_hold;
+        let (batch, until) = (self.outbox.next_batch(), now.plus(short_wait_ms(setting)));
+        self.outbox.wait(Wait { batch, slot, serial, since: now, until, is_patient, then });
     }
 
     /// The same for an answer to a connected client. Back-pressure: the client is not read while too much waits.

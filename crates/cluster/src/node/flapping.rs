@@ -1,6 +1,9 @@
 //! Distinguishes a flapping link from one that loses packets, by the delay of heartbeats, which carry their send time.
 //! After an outage the next heartbeat is on time; with packet loss it is often late as well, by retransmission. Only
 //! with packet loss does a long silence say little about the node.
+//!
+//! After an outage each TCP connection resumes at its own next retransmission. So a heartbeat counts only if its link
+//! carried bytes again when it was sent, whatever the data lanes did.
 
 /// Delay from which on a heartbeat counts as retransmitted, in milliseconds.
 const RETRANSMIT_DELAY: u64 = 120;
@@ -15,6 +18,9 @@ const OUTAGE_SILENCE: [u64; 2] = [1_200, 1_650];
 /// Time for which an outage that has cost the link explains the next silence, in milliseconds.
 const RECONNECTED_FOR: u64 = 30_000;
 
+/// Time for which a late heartbeat outside an outage shows packet loss, in milliseconds.
+const LOSS_FOR: u64 = 60_000;
+
 /// Measures the delay of a peer's heartbeats.
 #[derive(Debug, Default)]
 pub(crate) struct FlapDetector {
@@ -27,6 +33,9 @@ pub(crate) struct FlapDetector {
     /// them.
     outages: u32,
     reconnected_at: Option<u64>,
+    /// The end of the last silence on the link itself.
+    link_resumed_at: u64,
+    loss_until: u64,
 }
 
 impl FlapDetector {
@@ -38,9 +47,14 @@ impl FlapDetector {
         }
         let extra = OUTAGE_SILENCE.iter().filter(|least| length > **least).count() as u32;
         if let Some((_, unconfirmed)) = self.silence.replace((at, 1 + extra)) {
-            // The next outage has delayed the heartbeat after the last one. The length of that one still counts.
-            self.outages += unconfirmed - 1;
+            // The next outage has delayed the heartbeat after the last one, which still counts.
+            self.outages += (unconfirmed - 1).max(1);
         }
+    }
+
+    /// The link carries bytes after a silence, or is a new one.
+    pub fn link_resumed(&mut self, at: u64) {
+        self.link_resumed_at = at;
     }
 
     /// A silence was so long that the peer counted as down, and it is back on a new link.
@@ -59,14 +73,23 @@ impl FlapDetector {
         let least = self.least.iter().flatten().min().copied().unwrap_or(difference);
         let delay = (difference - least).unsigned_abs();
         // A heartbeat that was sent before the silence ended says nothing about it.
+        if at.saturating_sub(delay) <= self.link_resumed_at {
+            return;
+        }
+        if delay >= RETRANSMIT_DELAY {
+            self.loss_until = at + LOSS_FOR;
+        }
         if let Some((_, outages)) = self.silence.take_if(|(ended_at, _)| at - delay > *ended_at) {
             self.outages = if delay < RETRANSMIT_DELAY { self.outages + outages } else { 0 };
         }
     }
 
-    /// Whether the link is flapping. Unknown, and thus `false`, for peers of the first releases, whose heartbeats have
-    /// no time.
-    pub fn is_flapping(&self) -> bool {
+    /// Whether packet loss may explain a silence. It may for peers of the first releases, whose heartbeats have no time.
+    pub fn may_lose_packets(&self, at: u64) -> bool {
+        self.least == [None; 2] || (at < self.loss_until && !self.is_flapping())
+    }
+
+    fn is_flapping(&self) -> bool {
         self.outages >= OUTAGES_MIN
     }
 }
@@ -82,6 +105,7 @@ mod tests {
             let at = (n * 400 + delay + 77_000 + n / 50).max(heard_at);
             if at - heard_at > 700 {
                 detector.silence_ended(at - heard_at, at, false);
+                detector.link_resumed(at);
             }
             heard_at = at;
             detector.heartbeat(n * 400, at);
@@ -100,6 +124,19 @@ mod tests {
             detector.heartbeat(at + 1, at + 200);
             assert!(!detector.is_flapping(), "a late heartbeat shows packet loss");
         }
+    }
+
+    #[test]
+    fn a_link_that_resumes_later_than_the_data_lanes_shows_no_packet_loss() {
+        let mut detector = FlapDetector::default();
+        detector.heartbeat(400, 400);
+        detector.silence_ended(1_050, 1_450, true);
+        detector.link_resumed(2_200);
+        [800, 1_200, 1_600, 2_000].into_iter().for_each(|sent_at| detector.heartbeat(sent_at, 2_200));
+        assert!(!detector.may_lose_packets(2_200));
+        detector.heartbeat(2_400, 2_610);
+        assert!(detector.may_lose_packets(2_610));
+        assert!(!detector.may_lose_packets(2_610 + LOSS_FOR));
     }
 
     #[test]

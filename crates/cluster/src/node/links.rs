@@ -147,6 +147,7 @@ impl Node {
         if !known.running && known.down_reason == Some(DownReason::Silent) {
             known.flaps.reconnected(now.at);
         }
+        known.flaps.link_resumed(now.at);
         known.heard_at = now.at;
         known.link_heard_at = now.at;
         known.linger_until = now.at + LINGER;

@@ -20,8 +20,8 @@ const SILENCE_LOSSY: SilenceLimits =
 /// The same on a flapping link.
 const SILENCE_FLAPPING: SilenceLimits =
     SilenceLimits { unconfirmed: 2_000, confirmed: 2_000, without_link: 2_000 };
-/// Heartbeats arrive every 400 ms. A longer silence than this is taken for packet loss, unless the [`FlapDetector`]
-/// recognises a flapping link.
+/// Heartbeats arrive every 400 ms. A longer silence than this is packet loss or an outage, and the [`FlapDetector`]
+/// tells which.
 const LOSSY_SILENCE: u64 = 700;
 /// Time for which a link counts as lossy after such a silence. With 30 % loss there is one about every ten seconds.
 const LOSSY_FOR: u64 = 60_000;
@@ -156,15 +156,22 @@ impl Peer {
         self.heard_at = at;
     }
 
+    pub fn heard_on_link(&mut self, at: u64) {
+        self.heard(at);
+        if at.saturating_sub(std::mem::replace(&mut self.link_heard_at, at)) > LOSSY_SILENCE {
+            self.flaps.link_resumed(at);
+        }
+    }
+
     /// Whether it has been silent for so long that it counts as down. `detected_alive`: the view of the failure
     /// detector.
     pub fn is_silent(&self, at: u64, detected_alive: Option<bool>) -> bool {
         let limits = if at >= self.lossy_until {
             &SILENCE
-        } else if self.flaps.is_flapping() {
-            &SILENCE_FLAPPING
-        } else {
+        } else if self.flaps.may_lose_packets(at) {
             &SILENCE_LOSSY
+        } else {
+            &SILENCE_FLAPPING
         };
         let silence = at.saturating_sub(self.heard_at);
         if self.link.is_none() {

@@ -338,6 +338,24 @@ fn a_silent_node_is_detected_in_time_after_its_link_has_flapped() {
 }
 
 #[test]
+fn a_split_right_after_any_number_of_short_cuts_is_detected_in_time() {
+    for (seed, (cuts, whole)) in (0..).zip([(1, 1_000), (2, 300), (5, 100), (5, 300), (5, 1_000)]) {
+        let mut harness = cluster(5, 450 + seed);
+        harness.run(3_000);
+        for _ in 0..cuts {
+            harness.cut(&[0, 1], &[2, 3, 4]);
+            harness.run(1_000);
+            harness.reconnect();
+            harness.run(whole);
+        }
+        harness.cut(&[0, 1], &[2, 3, 4]);
+        harness.run(2_400);
+        let missed = [0, 1, 2, 3, 4].map(|n| harness.node(n).status().stopped.len());
+        assert_eq!(missed, [3, 3, 2, 2, 2], "{cuts} cuts, {whole} ms apart");
+    }
+}
+
+#[test]
 fn packet_loss_does_not_mark_a_node_as_down() {
     // The lab test tests/lab/loss.sh covers heavier loss with a real kernel.
     for seed in 0..4 {

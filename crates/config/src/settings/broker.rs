@@ -23,13 +23,14 @@ settings! {
         /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
         session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3" @ Restart];
         /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
-        /// for the other node.
+        /// for the other node. A value of up to 10 s is that for a silent node: it is shorter for a process that has ended, and longer for
+        /// a stalled disk.
         session_alone_after: Option<Duration> = |it| (!it.is("off")).then(|| duration(it)),
             ["mqtt.session_alone_after": DurationOr["off"] = "off" @ Restart];
         /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
         session_move_rate: Option<u64> = nonzero(bytes), ["mqtt.session_move_rate": ByteSize = "100MB" @ Restart];
         /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
-        session_quorum_wait: Duration = Zone::named(reader, "").session_quorum_wait;
+        session_quorum_wait: Option<Duration> = Zone::named(reader, "").session_quorum_wait;
         /// Choice of the member of a shared group that gets a message.
         shared_strategy: SharedStrategy = strategy,
             ["broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "round_robin"];

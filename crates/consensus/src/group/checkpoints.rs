@@ -163,7 +163,8 @@ impl<M: Machine, T> Group<M, T> {
         }
         let (address, kept) = (self.journal.sync(now.at, &mut self.out), self.first_needed());
         let opening = Opening::new(address, engine.head(&self.ledger), self.replica, engine.log());
-        let opening = Opening { lineage: self.lineage.clone(), notes: self.notes(now), ..opening }.encode();
+        let (lineage, notes, usage) = (self.lineage.clone(), self.notes(now), self.lineage.usage);
+        let opening = Opening { lineage, notes, usage, ..opening }.encode();
         let (image, work) = (Some(self.machine.image()), std::mem::take(&mut self.checkpoints.work));
         self.checkpoints.writing =
             Some(Writing { image, live: Live::default(), address, kept, live_bytes: None, work });

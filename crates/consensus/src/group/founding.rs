@@ -11,12 +11,12 @@ use crate::engine::Engine;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::EntryHead;
-use crate::lineage::{Founding, Prefix};
+use crate::lineage::{Founding, Prefix, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::Moment;
 use crate::plan::Change;
 use crate::recovery::Stored;
-use crate::{Effect, Event, FORMAT_2_RULES, Machine, NodeKey, Now, Standing, codec};
+use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
 
 /// Milliseconds for which a survivor has to have the longest log. The statuses of the others are final by then.
 const HEIR_MS: u64 = 1_200;
@@ -44,7 +44,9 @@ impl<M: Machine, T> Group<M, T> {
         self.finish_entry(now);
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
-        (self.leadership, self.was_only_copy) = (None, false);
+        (self.leadership, self.was_only_copy, self.torn_id) = (None, false, None);
+        // The record of the first use may be among the lost ones.
+        self.lineage.usage = Usage::Served;
         self.checkpoints.require(now);
         self.out.push(Effect::Event(why));
     }
@@ -68,6 +70,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn found_if_due(&mut self, now: Now) {
+        let missed = self.count_down(now);
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
             if is_first && self.may_found && self.unheard(now).is_empty() && !self.is_superseded(now) {
@@ -78,9 +81,8 @@ impl<M: Machine, T> Group<M, T> {
             }
             return;
         };
-        let (gone, other) = (self.inherits(engine, now), self.silent_other(engine, now));
+        let gone = self.inherits(engine, now);
         self.heir_since = self.heir_since.or(Some(now.at)).filter(|_| gone.is_some());
-        self.alone_since = self.alone_since.or(Some(now.at)).filter(|_| other.is_some());
         if let Some(founding) = &mut self.lineage.founding {
             let has_company = self.peers.statuses(now.at).any(|status| status.group == Some(engine.group));
             founding.without.take_if(|other| has_company || self.peers.standing(*other) == Standing::Gone);
@@ -88,38 +90,28 @@ impl<M: Machine, T> Group<M, T> {
         if !engine.is_idle() || self.checkpoints.is_required() {
             return;
         }
-        let is_over =
-            |since: Option<u64>, wait| since.is_some_and(|since| now.at >= since.saturating_add(wait));
+        let is_over = self.heir_since.is_some_and(|since| now.at >= since + HEIR_MS);
         let is_last = self.peers.members().next().is_none();
-        if let Some(gone) = gone.filter(|_| is_last || is_over(self.heir_since, HEIR_MS)) {
+        if let Some(gone) = gone.filter(|_| is_last || is_over) {
             // A single node that has got another name has another identity too, and still all its records.
             let is_renamed = self.peers.is_empty() && self.was_only_copy;
             self.found_next(None, now);
+            self.lineage.usage = Usage::Served;
             self.out.push(Effect::Event(if is_renamed { Event::Founded } else { Event::Recovered { gone } }));
-        } else if let Some((without, wait)) = other.zip(self.setup.alone_after)
-            && is_over(self.alone_since, wait)
-        {
-            self.found_next(Some(without), now);
-            self.machine.fork(self.setup.node < without);
-            self.out.push(Effect::Event(Event::Alone { without }));
+        } else if let Some(without) = missed {
+            self.go_on_alone(without, now);
+        } else if let Some(rival) = self.lesser_rival(now) {
+            self.outrank(rival, now);
         }
     }
 
-    /// The other one of two nodes, if it is silent or its disk is stuck, and there is no leader without it.
-    /// A node of format 1 could not merge afterwards.
-    fn silent_other(&self, engine: &Engine, now: Now) -> Option<NodeKey> {
-        let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
-        let may_go_on =
-            !self.is_stopping && !self.is_held_back(now) && self.machine.rules() >= FORMAT_2_RULES;
-        // An only voter elects itself when its checkpoint is written, however long that takes.
-        let needs_other = engine.leader().is_none() && engine.log().replicas.voters != [self.replica];
-        (may_go_on && needs_other && self.peers.statuses(now.at).all(is_stuck)).then_some(())?;
-        let others = self.peers.statuses(now.at).map(|status| status.replica.node()).chain(self.unheard(now));
-        <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok().map(|[other]| other)
+    /// Founds the next generation with all entries of this one.
+    pub(super) fn found_next(&mut self, without: Option<NodeKey>, now: Now) {
+        self.found_above(0, without, now);
     }
 
-    /// Founds the next generation with all entries of this one.
-    fn found_next(&mut self, without: Option<NodeKey>, now: Now) {
+    /// The same, and the new generation is also higher than `other`.
+    pub(super) fn found_above(&mut self, other: u32, without: Option<NodeKey>, now: Now) {
         let Some(engine) = &self.engine else { return };
         let (group, last) = (engine.group, engine.last());
         let unapplied = engine.log().located_since(engine.applied).next();
@@ -127,7 +119,7 @@ impl<M: Machine, T> Group<M, T> {
         let committed = Prefix(group, engine.last_applied());
         self.lineage.found(Prefix(group, last), Founding { committed, address, without });
         self.apply_rest(now);
-        self.found(group.generation + 1, last.1, now);
+        self.found(group.generation.max(other) + 1, last.1, now);
     }
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
@@ -209,7 +201,9 @@ impl<M: Machine, T> Group<M, T> {
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
         let log = Log::after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
         self.engine = Some(Engine::new(group, self.replica, log, last + 1));
-        (self.leadership, self.own_term, self.heir_since, self.alone_since) = Default::default();
+        (self.leadership, self.own_term, self.heir_since, self.countdown) = Default::default();
+        // The terms begin anew, so the new leader may have that of the old one.
+        self.proposals.resend();
         (self.ledger.time.time, self.ledger.time.unix) = (self.clock.read(now), now.unix);
         self.checkpoints.require(now);
     }

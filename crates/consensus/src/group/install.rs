@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::frame::{Frame, Part};
 use crate::id::ReplicaId;
 use crate::journal::Head;
-use crate::lineage::{Lineage, Prefix};
+use crate::lineage::{Lineage, Prefix, Usage};
 use crate::log::Log;
 use crate::{Effect, Event, Fork, Machine, Moves, NodeKey, Now, Written, codec};
 
@@ -77,7 +77,8 @@ impl<M: Machine, T> Group<M, T> {
         total: Option<u64>,
         now: Now,
     ) -> Option<Incoming<M::Loader>> {
-        if Some(head.group) < self.id() || self.checkpoints.is_required() || self.capacity.holds_old_state {
+        let stays = Some(head.group) < self.id() || self.lesser_rival(now).is_some();
+        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state {
             return None;
         }
         if self.engine.is_none() && self.journal.is_used {
@@ -91,7 +92,9 @@ impl<M: Machine, T> Group<M, T> {
             false => fork.is_none(),
         });
         if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
-            if is_obsolete && self.snapshot_fits(bytes, self.capacity.journal_bytes) {
+            let unused = fork.filter(|fork| self.is_unused_since(*fork));
+            if (is_obsolete || unused.is_some()) && self.snapshot_fits(bytes, self.capacity.journal_bytes) {
+                unused.into_iter().for_each(|fork| self.give_way(fork));
                 self.discard(Event::Discarded);
             }
             self.unfit_snapshot = Some(bytes);
@@ -104,8 +107,7 @@ impl<M: Machine, T> Group<M, T> {
             && self.may_give_up_vote(&head, now)
         {
             if let Some(fork) = fork {
-                self.set_aside(fork);
-                self.out.push(Effect::Event(Event::Merged));
+                self.give_way(fork);
             }
             self.discard(Event::Discarded);
             return None;
@@ -125,6 +127,21 @@ impl<M: Machine, T> Group<M, T> {
             unconfirmed,
             progress_at,
         })
+    }
+
+    /// Keeps the part of this history that the one which replaces it needs.
+    fn give_way(&mut self, fork: Fork) {
+        if self.is_unused_since(fork) {
+            self.proposals.salvaged.extend(self.machine.salvage_output(fork));
+        } else {
+            self.set_aside(fork);
+            self.out.push(Effect::Event(Event::Merged));
+        }
+    }
+
+    /// The default fork lies before the time at which this node went on alone.
+    fn is_unused_since(&self, fork: Fork) -> bool {
+        self.lineage.usage == Usage::Unused && fork != Fork::default()
     }
 
     /// A replica that drops its state takes a new id. Only a quorum without it can add that.
@@ -191,8 +208,7 @@ impl<M: Machine, T> Group<M, T> {
                 return;
             }
             if let Some(fork) = self.fork(&head, &ancestors) {
-                self.set_aside(fork);
-                self.out.push(Effect::Event(Event::Merged));
+                self.give_way(fork);
             }
             (self.engine, self.own_term) = (Some(engine), 0);
         } else if !self
@@ -202,7 +218,7 @@ impl<M: Machine, T> Group<M, T> {
         {
             return;
         }
-        (self.leadership, self.lineage) = (None, Lineage { ancestors, founding: None });
+        (self.leadership, self.lineage) = (None, Lineage { ancestors, ..Lineage::default() });
         self.machine.install(loader);
         self.clock = Clock::new(head.index, head.ledger.time.time, now);
         self.ledger = head.ledger;

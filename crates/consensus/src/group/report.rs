@@ -127,7 +127,9 @@ impl<M: Machine, T> Group<M, T> {
     /// True if other nodes have a leader that this one cannot follow.
     pub fn is_left_out(&self, now: Now) -> bool {
         let is_following = self.leader(now).is_some() && !self.journal.is_stuck(now.at);
-        !is_following && self.peers.statuses(now.at).any(|status| status.has_leader)
+        !is_following
+            && self.peers.statuses(now.at).any(|status| status.has_leader)
+            && self.lesser_rival(now).is_none()
     }
 
     /// The marks of the other running nodes.

@@ -29,7 +29,7 @@ impl<M: Machine, T> Group<M, T> {
         }
         // The frames of a node that has started may come before the news that it runs.
         let may_be_back = |node| {
-            self.peers.standing(node) == Standing::Down
+            self.peers.standing(node) != Standing::Running
                 && self.peers.last_status(node).is_some_and(|status| !status.is_stopping)
                 && self.peers.silence(node, now.at) < STOPPED_MS
         };

@@ -111,8 +111,8 @@ export const descriptions = {
   "Allows shared subscriptions (`$share/…`, `$queue/…`).": "允许共享订阅（`$share/…`、`$queue/…`）。",
   "Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is acknowledged when it is there.":
     "持久会话的存放位置：内存（`memory`）；同时存于本节点磁盘（`local`），崩溃后可恢复；或集群的多个磁盘（`quorum`），节点丢失后仍在。消息存入该处后才被确认。",
-  "Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its connection ends without the answer, so that it tries again.":
-    "会话尚未落盘时客户端等待响应的时间。超时后以 0x97 拒绝，或不响应而断开连接，使其重试。",
+  "Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its connection ends without the answer, so that it tries again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on alone.":
+    "会话尚未落盘时客户端等待响应的时间。超时后以 0x97 拒绝，或不响应而断开连接，使其重试。`auto` 表示：没有多数派时等待 5 秒，磁盘停顿或选举时等待 30 秒，双节点之一即将独自继续时则一直等到那时。",
   "Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.":
     "允许排他订阅（`$exclusive/…`）：集群中同一时间只有一个客户端能订阅该过滤器。",
   "Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.":
@@ -304,8 +304,8 @@ export const descriptions = {
     "在所有节点上查找客户端 ID，使客户端从任一节点都能找到会话。off：只在本节点查找。",
   "Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.":
     "`mqtt.session_durability = quorum` 时参与投票的节点数（集群足够大时）。须过半运行：3 个可容忍丢失 1 个，5 个可容忍 2 个。其他节点保存副本但不投票。",
-  "Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits for the other node.":
-    "双节点集群中，一个节点等待多久后独自继续提供复制会话。此后消息可能重复。`off` 表示一直等待另一个节点。",
+  "Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits for the other node. A value of up to 10 s is that for a silent node: it is shorter for a process that has ended, and longer for a stalled disk.":
+    "双节点集群中，一个节点等待多久后独自继续提供复制会话。此后消息可能重复。`off` 表示一直等待另一个节点。不超过 10 秒的值针对无响应的节点：对方进程已结束时等待更短，磁盘停顿时等待更长。",
   "Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.":
     "节点每秒从磁盘发给正在追赶的节点的字节数，不含新消息；0 表示不限。",
   "Choice of the member of a shared group that gets a message.": "共享组中选择接收成员的策略。",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker::replicated::{QueueMetrics, ReplicaMetrics};
-use consensus::{Event, NodeKey, Now, Shortage, SlowDisk, Standing};
+use consensus::{Event, NodeKey, Now, Shortage, SlowDisk};
 use platform::format::size;
 use serde_json::json;
 
@@ -73,7 +73,7 @@ impl Host {
         // A new generation may have a shorter log.
         let due = self.alarms.ends[0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
-        let others = view.others.iter().filter(|o| matches!(o.standing, Standing::Running | Standing::Down));
+        let others = view.others.iter().filter(|o| o.standing.is_member());
         // A voter that autoclean has removed counts as long as it has its vote.
         let members = group.voters.len().max(1 + others.count());
         Some(ReplicaStatus {
@@ -314,7 +314,7 @@ fn queue_high((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option<String>
 }
 
 fn alone(view: &View) -> String {
-    let members = view.others.iter().filter(|o| matches!(o.standing, Standing::Running | Standing::Down));
+    let members = view.others.iter().filter(|o| o.standing.is_member());
     format!(
         "This node goes on with the replicated sessions without {} (mqtt.session_alone_after). New messages are on one disk only, and \
          messages may come twice when the nodes meet again. Start that node or mend the network",

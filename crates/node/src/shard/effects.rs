@@ -239,6 +239,12 @@ impl Effects for ShardEffects {
         }
     }
 
+    fn let_pings_pass(&mut self, conn: ConnId) {
+        if self.output(conn).pause == InputPause::Except(Passing::Messages) {
+            self.mark(conn).pause = InputPause::Eased;
+        }
+    }
+
     fn hold_until_routed(&mut self, conn: ConnId) {
         let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
         if has_peers || self.shared.shards > 1 {

@@ -20,18 +20,22 @@ pub enum InputPause {
     All,
     /// All but PINGREQ, until the review of a message has ended. The machine cannot end this pause.
     Review,
+    /// Deferred input gets one more look, with [`Passing::MessagesAndPings`].
+    Eased,
 }
 
 impl InputPause {
     /// Returns whether the packet that begins with this byte must wait.
     pub(super) fn applies_to(self, next: Option<&u8>) -> bool {
-        let InputPause::Except(passing) = self else {
+        let eased = InputPause::Except(Passing::MessagesAndPings);
+        let InputPause::Except(passing) = (if self == InputPause::Eased { eased } else { self }) else {
             return self == InputPause::All
                 || (self == InputPause::Review && next.is_some_and(|first| first >> 4 != kind::PINGREQ));
         };
         next.is_some_and(|first| match passing {
             Passing::Subscriptions => first >> 4 != kind::SUBSCRIBE,
-            Passing::Messages => {
+            Passing::MessagesAndPings if first >> 4 == kind::PINGREQ => false,
+            Passing::Messages | Passing::MessagesAndPings => {
                 !matches!(first >> 4, kind::PUBLISH | kind::PUBACK | kind::PUBREC | kind::PUBCOMP)
             }
         })

@@ -14,9 +14,8 @@ use crate::process::Host;
 use crate::replicated::Replication;
 use crate::seeds::{QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_SMALL, QUORUM_STORIES, WITH_SINK};
 
-/// `mqtt.session_quorum_wait` and `mqtt.session_alone_after` as shipped.
-const SHIPPED_WAIT_MS: u64 = 5_000;
-const SHIPPED_ALONE_MS: u64 = 10_000;
+/// `mqtt.session_alone_after` as shipped, and as release 0.3 has shipped it.
+const SHIPPED_ALONE_MS: [u64; 2] = [3_000, 10_000];
 /// Milliseconds that all wall clocks are ahead at first, so that they can jump back.
 pub(super) const SKEW: u64 = 300_000;
 /// Absent sessions in a run with a crowd. Each stands for thousands, so an item takes milliseconds there.
@@ -82,7 +81,7 @@ pub(super) struct Plan {
     pub replication: Replication,
     /// Otherwise the times are shorter, so that more refusals and merges fit into a run.
     pub has_shipped_times: bool,
-    pub quorum_wait: u64,
+    pub quorum_wait: Option<Duration>,
     /// The limit of the one queue that has one.
     pub queue_limit: QueueLimit,
     pub crowd: usize,
@@ -106,8 +105,10 @@ impl Plan {
         let has_stories = (QUORUM_STORIES..QUORUM_PAIRS).contains(&seed);
         let has_shipped_times = rng.random_ratio(1, if is_pair { 4 } else { 2 });
         let (quorum_wait, alone_after) = match has_shipped_times {
-            true => (SHIPPED_WAIT_MS, SHIPPED_ALONE_MS),
-            false => (rng.random_range(1_000..3_000), rng.random_range(500..2_500)),
+            true => (None, SHIPPED_ALONE_MS[usize::from(seed.is_multiple_of(3))]),
+            false => {
+                (Some(Duration::from_millis(rng.random_range(1_000..3_000))), rng.random_range(500..2_500))
+            }
         };
         let replication = Replication {
             durability: SessionDurability::Quorum,
@@ -176,7 +177,7 @@ impl Plan {
         let overflow = if keeps_all { Overflow::Refuse } else { Overflow::DropOldest };
         Arc::new(Zone {
             session_durability,
-            session_quorum_wait: Duration::from_millis(self.quorum_wait),
+            session_quorum_wait: self.quorum_wait,
             max_mqueue_len: limit.map(|limit| limit.len),
             mqueue_overflow: limit.map_or(overflow, |limit| limit.overflow),
             max_inflight: Some(4),

@@ -31,7 +31,7 @@ impl Seen {
 
 #[derive(Default)]
 pub(super) struct Troubles {
-    /// A host is down, paused, stopping or changing its cluster, or its disk hangs or is too slow to keep up with the Raft log.
+    /// A host is down, paused, stopping or changing its cluster, or its disk hangs.
     /// That lasts until the group is whole again.
     pub hosts: Vec<Seen>,
     is_impaired: Vec<bool>,
@@ -83,9 +83,7 @@ impl Troubles {
         for (n, host) in world.hosts.iter().enumerate() {
             let is_bad = !world.admits_clients(n)
                 || host.paused_until > now
-                || host.disk.journal.busy_until > now + STUCK_MS
-                || (host.sync_ms.1 >= SLOW_SYNC_MS
-                    && host.replicated().is_some_and(|own| own.is_receiving()));
+                || host.disk.journal.busy_until > now + STUCK_MS;
             self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
             let own = host.replicated();
             let is_short = own.is_some_and(|own| own.is_memory_short());

@@ -143,7 +143,7 @@ impl World {
             out: OutputBuffer::default(),
             paused: false,
             blocked_since: None,
-            quorum_wait: zone.session_quorum_wait.as_millis() as u64,
+            quorum_wait: zone.session_quorum_wait,
             ended: None,
         });
         let info = ConnInfo {
@@ -228,7 +228,9 @@ impl World {
         let is_full = blockage == Some(DropReason::BufferFull);
         let blockage = blockage.filter(|_| !is_full || conn.0.is_multiple_of(2));
         socket.blocked_since = blockage.map(|_| socket.blocked_since.unwrap_or(self.now));
-        let waits = socket.blocked_since.is_some_and(|since| self.now < since + socket.quorum_wait);
+        let waits = socket.blocked_since.is_some_and(|since| {
+            shard.may_wait_for_buffer(socket.quorum_wait, mqtt::Now(since), mqtt::Now(self.now))
+        });
         shard.refuse_next_publish(blockage.filter(|_| !waits));
         self.reports.extend((is_full && !waits).then_some(Report::BufferFull));
         waits

@@ -10,6 +10,7 @@ mod limits;
 mod members;
 mod merging;
 mod order;
+mod pairs;
 mod presence;
 mod rezoning;
 mod sessions;
@@ -18,6 +19,7 @@ mod splits;
 mod stopping;
 mod switching_back;
 mod time;
+mod waits;
 mod wills;
 
 use std::ops::RangeInclusive;

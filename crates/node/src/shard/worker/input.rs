@@ -171,8 +171,11 @@ impl Worker {
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
         let pause = self.effects.output(ConnId(at)).pause;
         let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
-        let is_paused =
-            pause == InputPause::All || ((pause != InputPause::None || is_held) && conn.input_deferred);
+        if pause == InputPause::Eased {
+            self.effects.output(ConnId(at)).pause = InputPause::Except(broker::Passing::MessagesAndPings);
+        }
+        let stays_deferred = is_held || !matches!(pause, InputPause::None | InputPause::Eased);
+        let is_paused = pause == InputPause::All || (stays_deferred && conn.input_deferred);
         let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, Step::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
             // The machine, or the answer of the check, ends the pause.

@@ -13,7 +13,7 @@ const REFUSING_MS: u64 = 1_000;
 /// A connection that has met such a buffer.
 #[derive(Clone, Copy)]
 pub(super) enum Blocked {
-    WaitsUntil(Now),
+    WaitsSince(Now),
     RefusedUntil(Now),
 }
 
@@ -30,16 +30,19 @@ impl Worker {
                 self.blocked.remove(&at);
                 return false;
             }
-            (Some(Blocked::WaitsUntil(end)), _) if now < end => Blocked::WaitsUntil(end),
-            (Some(Blocked::WaitsUntil(_)), _) => Blocked::RefusedUntil(now.plus(REFUSING_MS)),
-            _ => Blocked::WaitsUntil(
-                now.plus(self.conns[at as usize].listener.zone.session_quorum_wait.as_millis() as u64),
-            ),
+            (Some(Blocked::WaitsSince(since)), _) => {
+                let setting = self.conns[at as usize].listener.zone.session_quorum_wait;
+                match self.shard.may_wait_for_buffer(setting, since, now) {
+                    true => Blocked::WaitsSince(since),
+                    false => Blocked::RefusedUntil(now.plus(REFUSING_MS)),
+                }
+            }
+            _ => Blocked::WaitsSince(now),
         };
         self.blocked.insert(at, next);
         // Its PINGREQ may be behind this packet.
         self.shard.hear(ConnId(at), now);
-        matches!(next, Blocked::WaitsUntil(_))
+        matches!(next, Blocked::WaitsSince(_))
     }
 
     #[cold]

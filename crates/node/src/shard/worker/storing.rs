@@ -3,6 +3,7 @@
 //! connection that waits is not read, so that its answers leave in order.
 
 use broker::Ticket;
+use broker::replicated::{long_wait_ms, short_wait_ms};
 use broker::stats::Gauges;
 
 use super::*;
@@ -78,11 +79,12 @@ impl Worker {
     /// Ends connections that have waited too long, as the disk fails or hangs. Their answers are lost, so the clients try again.
     pub(super) fn end_unstored(&mut self, now: Now) {
         let mut overdue = Vec::new();
+        let limit_ms = if self.shared.disk.is_stuck() { short_wait_ms } else { long_wait_ms };
         for turn in &self.storing.turns {
-            let waited = Duration::from_millis(now.since(turn.began));
+            let waited = now.since(turn.began);
             overdue.extend(self.waiting_for(turn).filter(|at| {
                 let limit = self.conns.get(*at as usize).map(|conn| conn.listener.zone.session_quorum_wait);
-                limit.is_some_and(|limit| waited > limit)
+                limit.is_some_and(|limit| waited > limit_ms(limit))
             }));
         }
         for at in overdue {

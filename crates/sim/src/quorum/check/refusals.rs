@@ -10,7 +10,7 @@ use crate::violation::{Verdict, require};
 
 const NAME: &str = "refusals";
 /// The other one of two nodes is away.
-pub const BY_SURVIVOR: &str = "refusals-by-survivor";
+const BY_SURVIVOR: &str = "refusals-by-survivor";
 const FOR_SLOW_DISKS: &str = "refusals-for-slow-disks";
 /// The node applies a message to many sessions.
 const FOR_BROADCAST: &str = "refusals-for-broadcast";

@@ -128,6 +128,12 @@ impl Effects for Driver {
         self.held_back.insert(conn, but);
     }
 
+    fn let_pings_pass(&mut self, conn: ConnId) {
+        if let Some(passing @ Passing::Messages) = self.held_back.get_mut(&conn) {
+            *passing = Passing::MessagesAndPings;
+        }
+    }
+
     /// Clients get their output only when all machines have the routes.
     fn hold_until_routed(&mut self, _: ConnId) {}
 

@@ -28,7 +28,7 @@ use std::ops::Deref;
 use consensus::Role;
 
 pub use self::config::Config;
-pub use client::{Client, Packet};
+pub use client::{Client, Connect, Packet};
 pub use links::SILENT_MS;
 pub use node::Node;
 use world::{SharedWorld, World};

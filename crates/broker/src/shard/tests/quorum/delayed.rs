@@ -36,14 +36,14 @@ fn the_survivor_of_two_nodes_publishes_the_messages_of_the_other_when_it_goes_on
         let mut client = watcher(&nodes[1 - dead], "t");
         nodes[dead].client("publisher").publish("$delayed/1/t", "1", 1);
         nodes[dead].kill();
-        assert_eq!(client.message_within(10_000), None);
+        assert_eq!(client.message_within(1_500), None);
         assert_eq!(client.message_within(3_000).map(|message| message.text), Some("1".into()));
     }
 }
 
 #[test]
 fn no_message_is_acknowledged_without_a_quorum() {
-    let nodes = quorum_with(2, |config| config.zone.session_quorum_wait = Duration::from_secs(1));
+    let nodes = quorum_with(2, |config| config.zone.session_quorum_wait = Some(Duration::from_secs(1)));
     nodes[1].kill();
     assert_eq!(nodes[0].client("publisher").try_publish("$delayed/600/t", "x", 1), Reason::QuotaExceeded);
 }

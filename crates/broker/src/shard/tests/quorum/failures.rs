@@ -65,7 +65,7 @@ fn both_halves_of_a_qos_2_exchange_go_on_after_the_death_of_their_node() {
 
 #[test]
 fn without_a_quorum_durable_requests_are_refused_and_live_traffic_goes_on() {
-    let nodes = quorum_with(3, |config| config.zone.session_quorum_wait = Duration::from_secs(2));
+    let nodes = quorum_with(3, |config| config.zone.session_quorum_wait = Some(Duration::from_secs(2)));
     let node = &nodes[2];
     absent(node, "device", "t", 1);
     let mut connected = device(node, "connected");

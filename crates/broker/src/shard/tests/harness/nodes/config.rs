@@ -51,7 +51,7 @@ impl Config {
             shards: 2,
             voters: 3,
             rack: None,
-            alone_after_ms: Some(10_000),
+            alone_after_ms: Some(3_000),
             move_rate: Some(100 << 20),
             stop_will_delay_secs: 10,
             log_bytes: 32 << 20,

@@ -96,10 +96,11 @@ impl World {
             .iter()
             .enumerate()
             .filter(|(other, host)| *other != node && host.cluster == own.cluster);
-        let members = members.map(|(other, host)| match self.harness.masked.contains_key(&(node, other)) {
-            false => (host.key, Standing::Running),
-            true if host.is_cleaned => (host.key, Standing::Absent),
-            true => (host.key, Standing::Down),
+        let members = members.map(|(other, host)| match self.harness.masked.get(&(node, other)) {
+            None => (host.key, Standing::Running),
+            Some(_) if host.is_cleaned => (host.key, Standing::Absent),
+            Some(Absence::Ended) if own.links.met.contains_key(&other) => (host.key, Standing::Ended),
+            Some(_) => (host.key, Standing::Down),
         });
         let gone = self.gone.iter().filter(|(cluster, _)| *cluster == own.cluster);
         let view: Vec<_> = members.chain(gone.map(|(_, key)| (*key, Standing::Gone))).collect();

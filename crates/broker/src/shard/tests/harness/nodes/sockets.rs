@@ -230,8 +230,9 @@ impl Socket {
 fn passes(packet: &Packet<'_>, passing: Passing) -> bool {
     match packet {
         Packet::Subscribe(_) => passing == Passing::Subscriptions,
-        Packet::Publish(_) => passing == Passing::Messages,
-        Packet::Ack(ack) => passing == Passing::Messages && ack.kind != AckKind::Pubrel,
+        Packet::Publish(_) => passing != Passing::Subscriptions,
+        Packet::Pingreq => passing == Passing::MessagesAndPings,
+        Packet::Ack(ack) => passing != Passing::Subscriptions && ack.kind != AckKind::Pubrel,
         _ => false,
     }
 }

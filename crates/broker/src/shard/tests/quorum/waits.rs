@@ -1,0 +1,77 @@
+//! A stalled disk or an election slows a publisher before it disconnects it.
+
+use std::time::Duration;
+
+use super::*;
+
+/// A publisher of MQTT 3.1.1 with a will, which a refusal would disconnect.
+fn publisher(node: &Node) -> Client {
+    absent(node, "archive", "t", 1);
+    node.connect("publisher").version(Version::V311).keep().keep_alive(4).will("t", "will").open()
+}
+
+#[test]
+fn a_stall_of_seven_seconds_disconnects_nobody_in_any_size_of_cluster() {
+    let cases: [(usize, &[usize]); 8] =
+        [(1, &[0]), (2, &[0]), (2, &[1]), (2, &[0, 1]), (3, &[0]), (3, &[1]), (3, &[0, 1]), (3, &[0, 1, 2])];
+    for (count, stalled) in cases {
+        let nodes = Cluster::new(count);
+        let node = &nodes[stalled[0]];
+        let mut client = publisher(node);
+        stalled.iter().for_each(|n| nodes[*n].hold_syncs());
+        let (began, id) = (nodes.now(), client.send_publish("t", "1", 1));
+        let mut late = node.connect("late").expiry(600).send();
+        client.ping();
+        assert!(nodes.now() - began < 4_000, "the PINGRESP comes within the keep-alive");
+        nodes.wait(began + 7_000 - nodes.now());
+        stalled.iter().for_each(|n| nodes[*n].release_syncs());
+        assert_eq!(client.answer(id), Reason::Success, "{stalled:?} of {count}");
+        assert_eq!(late.packet(), Packet::Connack { is_present: false, reason: Reason::Success });
+        client.ping();
+        gets(node, &mut resumed(node, "archive"), 1..=1);
+    }
+}
+
+#[test]
+fn an_election_on_slow_disks_disconnects_nobody() {
+    let nodes = Cluster::new(3);
+    let mut client = publisher(&nodes[1]);
+    nodes.iter().for_each(|node| node.slow_syncs(1_500));
+    nodes[0].freeze();
+    let began = nodes.now();
+    client.publish("t", "1", 1);
+    assert!(nodes.now() - began > 5_000, "the story needs a long election");
+}
+
+#[test]
+fn a_disk_that_never_answers_ends_the_wait_after_thirty_seconds_or_the_time_that_is_set() {
+    for (setting, limit) in [(None, 30_000), (Some(Duration::from_secs(5)), 5_000)] {
+        let nodes = Cluster::with(1, |config| config.zone.session_quorum_wait = setting);
+        let mut client = publisher(&nodes[0]);
+        nodes[0].hold_syncs();
+        client.send_publish("t", "1", 1);
+        assert_eq!(client.packet_within(limit - 100), None);
+        assert_eq!(client.packet_within(200), Some(Packet::Closed));
+    }
+}
+
+#[test]
+fn a_time_that_is_set_holds_although_the_node_is_about_to_go_on_alone() {
+    let nodes = Cluster::with(2, |config| config.zone.session_quorum_wait = Some(Duration::from_secs(2)));
+    absent(&nodes[0], "archive", "t", 1);
+    nodes[1].freeze();
+    assert_eq!(nodes[0].client("publisher").try_publish("t", "1", 1), Reason::QuotaExceeded);
+}
+
+#[test]
+fn a_minority_refuses_after_five_seconds() {
+    for cut in [0, 1] {
+        let nodes = Cluster::new(3);
+        absent(&nodes[0], "archive", "t", 1);
+        let mut client = nodes[cut].client("publisher");
+        nodes.cut(&[cut]);
+        let began = nodes.now();
+        assert_eq!(client.try_publish("t", "1", 1), Reason::QuotaExceeded);
+        assert!((5_000..5_500).contains(&(nodes.now() - began)));
+    }
+}
