@@ -3,6 +3,7 @@
 mod administration;
 mod buffers;
 mod changes;
+mod order;
 pub mod receiver;
 mod replication;
 mod republish;

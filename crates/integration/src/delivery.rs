@@ -11,6 +11,7 @@ mod alarms;
 mod attempts;
 mod disk;
 mod driver;
+mod gate;
 mod holds;
 mod inbox;
 mod metrics;
@@ -22,9 +23,10 @@ mod sink;
 mod tests;
 mod thread;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use broker::replicated::BufferQuery;
@@ -36,6 +38,8 @@ use tokio::task::JoinHandle;
 use alarms::{Alarms, SetAlarm};
 use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;
+use gate::Peers;
+pub use gate::{Dating, FirstStamps, Gate};
 pub use metrics::{Delays, QueueMetrics};
 use options::Setup;
 pub use options::{OnFailure, QueueOptions, Storage};
@@ -64,16 +68,19 @@ struct Inner {
     is_paused: Arc<AtomicBool>,
     /// The queues whose drivers have not ended.
     queues: Arc<Mutex<Vec<Arc<Shared>>>>,
+    peers: Option<Arc<Peers>>,
+    /// By the ids of their resources.
+    gates: Mutex<BTreeMap<String, Weak<Gate>>>,
 }
 
 impl Delivery {
-    pub fn new(node: &Node) -> Delivery {
+    pub fn new(node: &Arc<Node>) -> Delivery {
         let control = node.control.clone();
         let set_alarm: SetAlarm = Arc::new(move |name, facts| match facts {
             Some((details, message)) => control.update_alarm(name, details, message),
             None => control.deactivate(name),
         });
-        Delivery::from_parts(node.settings().node.data_dir.join("buffers"), set_alarm, Some(node.buffers()))
+        Delivery::from_parts(node.settings().node.data_dir.join("buffers"), set_alarm, Some(node))
     }
 
     #[cfg(test)]
@@ -81,9 +88,27 @@ impl Delivery {
         Delivery::from_parts(buffers, set_alarm, None)
     }
 
-    fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, log: Option<Buffers>) -> Delivery {
-        let (thread, is_paused, queues) = Default::default();
-        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, queues }))
+    fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, node: Option<&Arc<Node>>) -> Delivery {
+        let (thread, is_paused, queues, gates) = Default::default();
+        let (log, peers) = node.map(|node| (node.buffers(), Arc::new(Peers::new(node)))).unzip();
+        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, queues, peers, gates }))
+    }
+
+    /// The gate for the queues of a resource, see [`QueueOptions::gate`].
+    pub fn gate(&self, resource: &str) -> Arc<Gate> {
+        let mut gates = self.0.gates.lock();
+        gates.retain(|_, gate| gate.strong_count() > 0);
+        gates.get(resource).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let gate = Arc::new(Gate::new(resource, self.0.peers.clone()));
+            gates.insert(resource.to_owned(), Arc::downgrade(&gate));
+            gate
+        })
+    }
+
+    /// The answer to the gate of a peer.
+    pub async fn first_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
+        let gate = self.0.gates.lock().get(resource).and_then(Weak::upgrade);
+        OptionFuture::from(gate.as_ref().map(|gate| gate.first_stamps(keys))).await.unwrap_or_default()
     }
 
     /// Lets open queues keep their records until [`Delivery::resume`]. A starting node may have outdated addresses and passwords.

@@ -31,7 +31,7 @@ pub(crate) fn encode_letter(
 }
 
 /// Also reads a dead letter that is sent again. Its time to live begins anew.
-pub(crate) fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
+pub fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
     split(created, bytes)
         .map(|(record, rest)| if rest.is_empty() { record } else { Record { created: now, ..record } })
 }

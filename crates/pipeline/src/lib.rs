@@ -16,6 +16,7 @@ mod stats;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use consumer::{Consumer, ConsumerEffect, ConsumerOptions};
 pub use dead_letters::DeadLetter;
@@ -23,3 +24,4 @@ pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 pub use options::{Capacity, Options, Order, SinkLimits};
 pub use record::{Outcome, Record, Time, order_key};
 pub use stats::{DELAY_BOUNDS_MS, Stats};
+pub use turns::{StampOf, TURN_MS_MAX, Turns};

@@ -11,6 +11,7 @@ use crate::options::{Capacity, Options, Order, SinkLimits};
 use crate::record::{Outcome, Record, Time};
 use crate::stats::Stats;
 use crate::streams::{Phase, STREAM_BYTES, Stream, Streams};
+use crate::turns::{Traffic, Turns};
 
 /// Only a batch of one record has more data.
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -35,6 +36,7 @@ pub struct Pipeline {
     health: Health,
     dead: DeadLetters,
     pub stats: Stats,
+    pub turns: Turns,
 }
 
 struct Flight {
@@ -76,6 +78,7 @@ impl Pipeline {
             health: Health::new(seed),
             dead: DeadLetters::default(),
             stats: Stats::default(),
+            turns: Turns::default(),
         }
     }
 
@@ -102,7 +105,9 @@ impl Pipeline {
         if matches!(self.options.capacity, Capacity::Buffer(max) if record.weight() + STREAM_BYTES > max) {
             return self.drop_record(number, record, "the record is larger than the buffer", out);
         }
-        self.enqueue(number, record, time);
+        if let Some(record) = self.turns.admit(number, record) {
+            self.enqueue(number, record, time);
+        }
         self.make_room(out);
     }
 
@@ -123,6 +128,7 @@ impl Pipeline {
         if let Some(ttl_ms) = self.options.ttl_ms {
             self.drop_while(|_, (_, oldest)| time.age(oldest) >= ttl_ms, EXPIRED, out);
         }
+        self.take_turns(time);
         if let Some(limits) = self.next_limits.take_if(|_| self.flights.is_empty()) {
             self.limits = limits;
             let mut old = std::mem::take(&mut self.streams);
@@ -136,9 +142,23 @@ impl Pipeline {
         }
     }
 
+    fn take_turns(&mut self, time: Time) {
+        let is_idle = self.count == self.turns.held_count();
+        let traffic = Traffic {
+            answers: self.stats.delivered + self.stats.rejected,
+            is_idle,
+            is_failing: !is_idle && self.health.failing_since.is_some(),
+            is_full: matches!(self.options.capacity, Capacity::Window(bytes) if self.room() < bytes / 16),
+        };
+        for (number, record) in self.turns.release(traffic, time.now) {
+            self.enqueue(number, record, time);
+        }
+    }
+
+    /// It does not cover the end of a wait for a turn. The drivers advance each second while they have records.
     pub fn wake_at(&self, time: Time) -> Option<Now> {
         let expiry =
-            self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.streams.oldest()?.1, ttl_ms)));
+            self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.oldest_waiting()?.1, ttl_ms)));
         expiry.into_iter().chain(self.next_batch(time.now).map(|(due, _)| due)).min()
     }
 
@@ -314,7 +334,7 @@ impl Pipeline {
     fn make_room(&mut self, out: &mut Effects) {
         if let Capacity::Buffer(max) = self.options.capacity {
             self.drop_while(|machine, _| machine.bytes() > max, BUFFER_FULL, out);
-            self.dead.trim(max.saturating_sub(self.weight + self.streams.bytes()));
+            self.dead.trim(max.saturating_sub(self.queued_bytes()));
         }
     }
 
@@ -329,10 +349,24 @@ impl Pipeline {
         cause: &'static str,
         out: &mut Effects,
     ) {
-        while self.streams.oldest().is_some_and(|oldest| must_go(self, oldest))
-            && let Some((number, record)) = self.streams.pop_oldest()
+        while self.oldest_waiting().is_some_and(|oldest| must_go(self, oldest))
+            && let Some((number, record)) = self.pop_oldest()
         {
             self.drop_record(number, record, cause, out);
+        }
+    }
+
+    fn oldest_waiting(&self) -> Option<&(u64, Record)> {
+        self.streams.oldest().into_iter().chain(self.turns.oldest()).min_by_key(|(number, _)| *number)
+    }
+
+    fn pop_oldest(&mut self) -> Option<(u64, Record)> {
+        let is_held =
+            |(held, _): &(u64, Record)| self.streams.oldest().is_none_or(|(number, _)| held < number);
+        if self.turns.oldest().is_some_and(is_held) {
+            self.turns.pop_oldest()
+        } else {
+            self.streams.pop_oldest()
         }
     }
 
@@ -345,13 +379,18 @@ impl Pipeline {
     fn finish(&mut self, number: u64, record: &Record, out: &mut Effects) {
         self.count -= 1;
         self.weight -= record.weight();
+        self.turns.finish(number, record);
         out.finished.push(number);
     }
 
     /// Removes the waiting records without an outcome, the oldest first. The driver keeps them elsewhere.
     pub fn take_waiting(&mut self) -> Vec<Record> {
-        let records: Vec<_> =
-            std::iter::from_fn(|| self.streams.pop_oldest()).map(|(_, record)| record).collect();
+        let mut records = Vec::new();
+        while let Some((number, record)) = self.pop_oldest() {
+            self.turns.finish(number, &record);
+            records.push(record);
+        }
+        self.turns.rewind();
         self.count -= records.len() as u64;
         self.weight -= records.iter().map(Record::weight).sum::<u64>();
         records
@@ -364,7 +403,7 @@ impl Pipeline {
 
     /// Memory of these records.
     pub fn queued_bytes(&self) -> u64 {
-        self.weight + self.streams.bytes()
+        self.weight + self.streams.bytes() + self.turns.bytes()
     }
 
     /// All memory that counts towards the capacity.
@@ -386,7 +425,7 @@ impl Pipeline {
 
     /// The creation of the oldest record that waits or is in flight.
     pub fn oldest(&self) -> Option<Epoch> {
-        let waiting = self.streams.oldest().map(|(_, record)| record.created);
+        let waiting = self.oldest_waiting().map(|(_, record)| record.created);
         self.flights.values().map(|flight| flight.oldest).chain(waiting).min()
     }
 

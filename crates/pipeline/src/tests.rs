@@ -169,3 +169,87 @@ fn a_record_expires_on_time_during_a_back_off() {
         assert_eq!(rig.out.failed.len(), failed);
     }
 }
+
+/// A pipeline whose records have a stamp if their data is a number.
+fn taking_turns(capacity: Capacity) -> Rig {
+    let mut rig = Rig::new(Order::ByLane, Options { batch_size: 1, capacity, ..OPTIONS });
+    rig.machine.turns.stamp_of = Some(|record| str::from_utf8(&record.data).ok()?.parse().ok());
+    rig
+}
+
+impl Rig {
+    /// Runs for some seconds, and advances in each as a driver does.
+    fn tick(&mut self, seconds: u64, outcome: &Outcome) -> Vec<String> {
+        let mut sent = Vec::new();
+        for _ in 0..seconds {
+            self.machine.advance(self.time(), &mut self.out);
+            for batch in std::mem::take(&mut self.out.batches) {
+                sent.push(String::from_utf8(batch.records[0].data.to_vec()).unwrap());
+                self.machine.complete(batch, vec![outcome.clone()], self.time(), &mut self.out);
+            }
+            sent.extend(self.run(1_000, |_| outcome.clone()));
+        }
+        sent
+    }
+}
+
+#[test]
+fn records_with_stamps_go_in_their_turn_and_by_their_stamps() {
+    let mut rig = taking_turns(OPTIONS.capacity);
+    [(1, "20"), (1, "10"), (1, "30"), (1, "behind"), (5, "free")]
+        .iter()
+        .for_each(|(key, data)| rig.push(*key, data));
+    assert_eq!(rig.tick(1, &Outcome::Delivered), ["free"]);
+    assert_eq!(Vec::from_iter(rig.machine.turns.held_keys(0)), [(1, 30)]);
+    assert!(!rig.machine.turns.grant(1, 9));
+    for (stamp, first, sent) in [(25, 10, &["10"][..]), (25, 20, &["20"]), (30, 30, &["30", "behind"])] {
+        assert_eq!(rig.machine.turns.first(1), Some(first));
+        assert!(rig.machine.turns.grant(1, stamp));
+        assert_eq!(rig.tick(1, &Outcome::Delivered), sent);
+    }
+    assert_eq!((rig.machine.turns.first(1), rig.machine.bytes()), (None, 0));
+}
+
+#[test]
+fn held_records_are_dropped_and_taken_like_others() {
+    let mut rig = taking_turns(OPTIONS.capacity);
+    [(1, "10"), (2, "a"), (1, "20"), (2, "b")].iter().for_each(|(key, data)| rig.push(*key, data));
+    rig.machine.drop_before(3, BUFFER_FULL, &mut rig.out);
+    assert_eq!((&rig.out.finished[..], rig.machine.turns.first(1)), (&[1, 2][..], Some(20)));
+    assert_eq!(Vec::from_iter(rig.machine.take_waiting().iter().map(|record| record.key)), [1, 2]);
+    assert_eq!((rig.machine.turns.first(1), rig.machine.bytes()), (None, 0));
+}
+
+#[test]
+fn a_record_gives_up_its_turn_only_while_the_receiver_takes_others() {
+    let (mut rig, limit) = (taking_turns(OPTIONS.capacity), TURN_MS_MAX / 1_000);
+    rig.push(1, "10");
+    assert_eq!(rig.tick(3 * limit, &Outcome::Delivered), [""; 0]);
+    rig.push(2, "a");
+    assert!(rig.tick(3 * limit, &Outcome::Retry("away".into())).iter().all(|data| data == "a"));
+    assert_eq!(rig.tick(2 * limit, &Outcome::Delivered), ["a"]);
+    for step in 0..3 {
+        rig.push(2, "b");
+        assert_eq!(rig.tick(limit / 3 + 1, &Outcome::Delivered), ["b"], "{step}");
+        rig.push(3, "20");
+    }
+    rig.push(2, "c");
+    assert_eq!(rig.tick(3, &Outcome::Delivered), ["c", "10"]);
+    assert_eq!(rig.machine.turns.take_overdue(), 1);
+}
+
+#[test]
+fn records_that_let_no_others_past_send_one_probe() {
+    let limit = TURN_MS_MAX / 1_000;
+    for is_full in [false, true] {
+        let blocked = || {
+            let mut rig = taking_turns(Capacity::Window(if is_full { 100 } else { 1 << 20 }));
+            rig.machine.turns.is_beyond_horizon = !is_full;
+            [(1, "10"), (5, "20"), (9, "30")].iter().for_each(|(key, data)| rig.push(*key, data));
+            assert_eq!(rig.tick(limit, &Outcome::Delivered), [""; 0]);
+            rig
+        };
+        assert_eq!(blocked().tick(3, &Outcome::Delivered), ["10", "20", "30"]);
+        assert!(blocked().tick(3 * limit, &Outcome::Retry("away".into())).iter().all(|data| data == "10"));
+    }
+}

@@ -1,9 +1,10 @@
 //! Resources: the connections that the actions of rules use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use integration::definition::Resource;
+use integration::delivery::FirstStamps;
 use integration::engine::{ResourceStatus, check_change, check_resource};
 use integration::form::Params;
 use integration::source::Report;
@@ -42,6 +43,7 @@ query_table! {
     "ResourceStatuses" Statuses -> BTreeMap<String, ResourceStatus> = |admin| last_statuses(admin).await;
     "CheckResource" Check(id: String) -> Option<ResourceStatus> = |admin| admin.integration.engine.resource_status(&id).await;
     "SourceReport" PollSource(id: String, known: Option<u64>) -> Report = |admin| admin.integration.engine.source_report(&id, known);
+    "FirstStamps" AskGate(id: String, keys: BTreeSet<u64>) -> FirstStamps = |admin| admin.integration.delivery.first_stamps(&id, &keys).await;
     "ReconnectResource" Reconnect(id: String) -> Option<ResourceStatus> = |admin| {
         let engine = admin.integration.engine.clone();
         // The task goes on if the request is cancelled.

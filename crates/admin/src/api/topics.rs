@@ -128,6 +128,7 @@ mod tests {
             r#"{"SharedMembers":["$share/g/t"]}"#,
             &json!({"DashboardSession": [vec![7; 32], null]}).to_string(),
             r#"{"SourceReport":["resource:1",7]}"#,
+            r#"{"FirstStamps":["resource:1",[7]]}"#,
             r#"{"BridgeEchoes":{"broker":1,"listener":{"name":"e@h/b","filters":["t"]},"echoes":[2]}}"#,
             r#""Echo""#,
             r#"{"Lwm2mChannels":7}"#,

@@ -12,6 +12,8 @@ pub enum BufferQuery {
     /// Keeps or seeks the lease, and reads. It is answered when there are records or news, at the latest after a second, and when the
     /// next poll replaces it.
     Poll(Arc<Buffer>, Poll),
+    /// Lists the marks of the first records, and reads some of these from a position on. It needs no lease (ADR 0065).
+    Survey(Arc<Buffer>, u64),
     /// Removes records, and adds dead letters with their times of creation. Answered when it is applied, like the following ones.
     Finish(Arc<Buffer>, Vec<Mark>, Vec<(Epoch, Vec<u8>)>),
     /// The consumer ends, and gives up the lease.
@@ -69,6 +71,8 @@ pub struct Reading {
     pub is_sequel: bool,
     /// Each with its time of creation and its bytes, unless no disk has an intact copy.
     pub records: Vec<(Mark, Option<(Epoch, Bytes)>)>,
+    /// Only for [`BufferQuery::Survey`].
+    pub marks: Vec<Mark>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

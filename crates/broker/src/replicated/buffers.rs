@@ -27,6 +27,7 @@ const POLL_MS: u64 = 1_000;
 const READ_BYTES: u64 = 2 << 20;
 const RECORD_BYTES: u64 = 256;
 const LETTERS_MAX: usize = 1_000;
+const SURVEY_MAX: usize = 20_000;
 
 #[derive(Default)]
 pub(super) struct Consumers {
@@ -98,6 +99,7 @@ impl Replica {
         let mut requests = Vec::new();
         let count = match what {
             BufferQuery::Poll(buffer, poll) => return self.begin_poll(query, buffer, poll, now),
+            BufferQuery::Survey(buffer, from) => return self.survey(query, &buffer, from),
             BufferQuery::Close(buffer) => {
                 let waiting = self.consumers.all.remove(&buffer.id).and_then(|consumer| consumer.waiting);
                 self.consumers.answers.extend(waiting.map(|(poll, _)| (poll, BufferAnswer::Unavailable)));
@@ -145,6 +147,18 @@ impl Replica {
 
     pub fn take_buffer_answers(&mut self) -> Vec<(u64, BufferAnswer)> {
         std::mem::take(&mut self.consumers.answers)
+    }
+
+    fn survey(&mut self, query: u64, buffer: &Buffer, from: u64) {
+        let (status, session) = self.inspect(buffer);
+        let (mut reading, mut items) = (Reading { status, ..Reading::default() }, Vec::new());
+        if let Some((slot, _)) = session {
+            let queue = self.sessions().table[slot].queue();
+            let first = || queue.iter(0).take(SURVEY_MAX);
+            reading.marks = first().map(|item| item.mark()).collect();
+            items = within(first().filter(|item| item.position >= from), READ_BYTES);
+        }
+        self.read(query, session.map_or(0, |(slot, _)| slot), &items, reading);
     }
 
     fn put_finish(

@@ -42,6 +42,11 @@ impl Shard {
         }
     }
 
+    /// All records so far are in the Raft log once this batch [is logged](Shard::is_logged).
+    pub fn batch_of_records(&self) -> u64 {
+        self.outbox.latest_batch()
+    }
+
     fn log_blockage(&self) -> Option<DropReason> {
         if self.outbox.mode != Mode::Ready {
             return Some(DropReason::NoQuorum);

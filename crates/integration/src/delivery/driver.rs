@@ -161,6 +161,7 @@ impl Driver {
         // The storage changes when no batch and no job is under way, so none begins meanwhile.
         let is_moving = self.is_misplaced() && time.now >= self.reopen_at && state.phase <= Phase::Closing;
         if is_moving && self.attempts.is_empty() && !self.has_job() {
+            state.is_loaded = false;
             return Next::ChangeStorage;
         }
         if self.has_ended(state, time.now) {
@@ -169,6 +170,10 @@ impl Driver {
         }
         self.fetch(state, time);
         let may_send = !is_moving && (is_closing || !self.shared.is_paused());
+        if self.disk.is_none() && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at) {
+            // The records would be lost with the memory.
+            state.machine.turns.give_up();
+        }
         if may_send {
             state.machine.set_limits(self.setup.limits());
             state.machine.advance(time, &mut self.effects);
@@ -176,6 +181,8 @@ impl Driver {
         for batch in self.effects.batches.drain(..) {
             self.attempts.start(&self.setup.sink, batch);
         }
+        state.is_loaded = true;
+        self.setup.seek_turns(&state.machine);
         self.start_job(state);
         self.arm_inbox(state);
         let machine_at = state.machine.wake_at(time).filter(|_| may_send);
@@ -406,7 +413,7 @@ impl Driver {
                 state.machine.drop_before(u64::MAX, CLOSED, &mut driver.effects);
             }
             state.machine.take_waiting();
-            state.disk_bytes = None;
+            (state.disk_bytes, state.is_loaded) = (None, driver.disk.is_none() || records == 0);
             (records, is_deleted)
         });
         let buffer = &self.shared.name;

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pipeline::{Capacity, ConsumerOptions, Order, Record, SinkLimits, order_key};
+use pipeline::{Capacity, ConsumerOptions, Order, Pipeline, Record, SinkLimits, order_key};
 
+use super::gate::Gate;
 use super::sink::Sink;
 
 /// Memory for the records that were read from a disk buffer.
@@ -41,6 +42,8 @@ pub struct QueueOptions {
     pub on_failure: Option<OnFailure>,
     /// A stop closes lower levels first, so that the queue of a fallback still takes their records.
     pub level: usize,
+    /// Records with a stamp of this gate wait for the earlier ones of their key in its other queues.
+    pub gate: Option<Arc<Gate>>,
 }
 
 /// The place of the waiting records.
@@ -66,6 +69,7 @@ impl Default for QueueOptions {
             ttl: None,
             on_failure: None,
             level: 0,
+            gate: None,
         }
     }
 }
@@ -135,6 +139,13 @@ impl Setup {
         match self.directory {
             Some(_) => UNWRITTEN_BYTES_MAX,
             None => self.options.bytes_max.saturating_sub(machine_bytes).max(INBOX_BYTES_MIN),
+        }
+    }
+
+    /// Has the gate look after the records that a pipeline holds. It must be called on the thread `sinks`.
+    pub fn seek_turns(&self, pipeline: &Pipeline) {
+        if let Some(gate) = self.options.gate.as_ref().filter(|_| pipeline.turns.has_held()) {
+            gate.wake();
         }
     }
 

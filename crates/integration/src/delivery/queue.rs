@@ -8,10 +8,11 @@ use broker::replicated::{Buffer, LetterQuery, Records};
 use mqtt::Epoch;
 use node::{Buffers, Hold};
 use parking_lot::Mutex;
-use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, Stats, format};
+use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, StampOf, Stats, format};
 use platform::Clock;
 use tokio::sync::{Notify, watch};
 
+use super::gate::{Gate, stamp_of};
 use super::inbox::Inbox;
 use super::metrics::QueueMetrics;
 use super::options::{QueueOptions, Setup, Storage};
@@ -28,6 +29,7 @@ struct Owner {
     shared: Arc<Shared>,
     generation: u64,
     is_replicated: bool,
+    gate: Option<Arc<Gate>>,
 }
 
 impl Queue {
@@ -38,7 +40,16 @@ impl Queue {
                 (state.phase, state.generation) = (Phase::Open, state.generation + 1);
                 shared.replace_setup(state, setup.clone());
                 let is_replicated = setup.options.storage == Storage::Replicated;
-                Queue(Arc::new(Owner { shared: shared.clone(), generation: state.generation, is_replicated }))
+                let gate = setup.options.gate.clone().inspect(|gate| gate.add(shared));
+                let stamp_of = gate.as_ref().map(|_| stamp_of as StampOf);
+                state.machine.turns.stamp_of = stamp_of;
+                shared.replicated.consumer.lock().pipeline.turns.stamp_of = stamp_of;
+                Queue(Arc::new(Owner {
+                    shared: shared.clone(),
+                    generation: state.generation,
+                    is_replicated,
+                    gate,
+                }))
             })
         })
     }
@@ -57,6 +68,10 @@ impl Queue {
     /// Its buffer in the Raft log, if it was opened with [`Storage::Replicated`].
     pub fn buffer(&self) -> Option<&Arc<Buffer>> {
         self.0.is_replicated.then_some(&self.0.shared.replicated.buffer)
+    }
+
+    pub fn gate(&self) -> Option<&Gate> {
+        self.0.gate.as_deref()
     }
 
     /// Adds a record for that buffer to those of an observer. Without such a buffer it returns the record, for a push.
@@ -178,6 +193,8 @@ pub(super) struct State {
     replaced: Option<Arc<Setup>>,
     /// Records of the disk buffer that the machine does not have yet.
     pub unread: u64,
+    /// False while there may be files whose records are not counted: before they are opened, while they move, and after the end.
+    pub is_loaded: bool,
     /// `None` while the buffer is in memory.
     pub disk_bytes: Option<u64>,
     pub dropped_before_reset: u64,
@@ -208,6 +225,7 @@ impl Shared {
             generation: 0,
             replaced: None,
             unread: 0,
+            is_loaded: false,
             disk_bytes: None,
             dropped_before_reset: 0,
         };

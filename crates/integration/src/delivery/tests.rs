@@ -229,3 +229,47 @@ fn a_buffer_in_memory_takes_over_the_files_of_the_last_run() {
     rig.until_ended();
     assert_eq!(rig.drain(&stored(Storage::Memory)), Vec::from_iter(0..5));
 }
+
+#[test]
+fn a_stuck_queue_delays_only_the_later_records_of_its_keys_until_it_is_deleted() {
+    let rig = Rig::new();
+    let (gate, working) = (rig.delivery.gate("resource"), sink(Some(Outcome::Delivered)));
+    let options = QueueOptions { gate: Some(gate.clone()), ..QueueOptions::default() };
+    let stuck = rig.delivery.open("stuck", options.clone(), away()).unwrap();
+    let other = rig.open(&options, working.clone());
+    let record = |key, number: u32| Record::new(key, Clock::epoch(), &number.to_be_bytes());
+    for (queue, key, number) in [(&other, 1, 1), (&stuck, 1, 2), (&other, 1, 3), (&other, 2, 4)] {
+        gate.stamp(record(key, number), Dating::Now, |record| queue.push(record));
+    }
+    until(|| working.received.lock().contains(&4) && stuck.metrics().retried > 1);
+    until(|| other.metrics().queued == 1);
+    assert_eq!(BTreeSet::from_iter(working.received.lock().clone()), [1, 4].into());
+    stuck.delete();
+    until(|| working.received.lock().contains(&3));
+}
+
+#[test]
+fn turns_hold_for_backlogs_on_disk_that_are_larger_than_their_windows() {
+    const COUNT: u32 = 600;
+    let rig = Rig::new();
+    let (gate, working) = (rig.delivery.gate("resource"), sink(Some(Outcome::Delivered)));
+    let options =
+        QueueOptions { gate: Some(gate.clone()), storage: Storage::Disk, ..QueueOptions::default() };
+    let open = |sink: &Arc<Fake>| {
+        ["a", "b"].map(|name| rig.delivery.open(name, options.clone(), sink.clone()).unwrap())
+    };
+    let queues = open(&away());
+    // The first queue gets one half of all records, and the second one the other half with the keys in reverse.
+    for number in 0..COUNT {
+        let (queue, key) = if number < COUNT / 2 { (0, number) } else { (1, COUNT - 1 - number) };
+        let data = [&number.to_be_bytes()[..], &[0; 60_000]].concat();
+        gate.stamp(Record::new(key.into(), Clock::epoch(), &data), Dating::Now, |record| {
+            queues[queue].push(record)
+        });
+    }
+    let _queues = open(&working);
+    until(|| working.received.lock().len() == COUNT as usize);
+    let received = working.received.lock();
+    let place = |number| received.iter().position(|other| *other == number).unwrap();
+    assert!((0..COUNT / 2).all(|number| place(number) < place(COUNT - 1 - number)), "{received:?}");
+}

@@ -8,7 +8,7 @@ use mqtt::{Epoch, Message, QoS};
 use node::Hold;
 
 use super::republish::DEPTH_MAX;
-use crate::delivery::{Queue, Record};
+use crate::delivery::{Dating, Queue, Record};
 
 /// Further messages that all chains together may branch into, beyond [`DEPTH_MAX`] for each.
 const BRANCHES_MAX: usize = 10_000;
@@ -33,6 +33,8 @@ pub(super) struct Output {
     descendants: usize,
     records: Vec<(Arc<Queue>, Vec<Record>)>,
     record_bytes: usize,
+    /// Of the records that follow, if their event is one whose order is kept.
+    pub dating: Option<Dating>,
     /// The records for the Raft log.
     pub replicated: Records,
     /// The queues of `sync` actions that have not got their hold yet, with the times of their records.
@@ -65,6 +67,16 @@ impl Output {
     }
 
     pub fn send(&mut self, queue: &Arc<Queue>, record: Record) {
+        if let Some((dating, gate)) = self.dating.and_then(|dating| Some((dating, queue.gate()?))) {
+            self.flush();
+            let push = |record| {
+                queue
+                    .replicate(record, &mut self.replicated)
+                    .into_iter()
+                    .for_each(|record| queue.push(record))
+            };
+            return gate.stamp(record, dating, push);
+        }
         let Some(record) = queue.replicate(record, &mut self.replicated) else { return };
         self.record_bytes += record.data.len() + record.fallback.len() + ENTRY_BYTES;
         match self.records.iter_mut().find(|(other, _)| Arc::ptr_eq(other, queue)) {

@@ -11,6 +11,7 @@ use super::action::{Effect, RunningAction, run_late, with_fallbacks};
 use super::counters::Counters;
 use super::output::Output;
 use super::resource::{RunningResource, Unavailable};
+use super::rule_set::{dating, events_of};
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
 use crate::definition::{Action, Rule};
 use crate::delivery::{Delivery, OnFailure, QueueOptions, Storage};
@@ -34,6 +35,16 @@ pub(super) struct Builder<'a> {
     pub delivery: &'a Delivery,
     /// For fallbacks, which run outside the shards.
     pub publisher: &'a node::Publisher,
+}
+
+/// The place of an action in its rule.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    rule_id: &'a str,
+    /// 0, or one more than that of the action whose fallback it is.
+    level: usize,
+    /// It gets events whose order is kept across the actions of a resource.
+    has_stamps: bool,
 }
 
 impl RunningRule {
@@ -74,22 +85,21 @@ impl Builder<'_> {
         let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
         let statement = Statement::compile(&definition.rawsql)
             .map_err(|why| counters.fail(&definition.id, &why.to_string()));
-        let actions =
-            definition.actions.iter().map(|action| self.action(&definition.id, action, 0, earlier)).collect();
+        let has_stamps =
+            statement.as_ref().is_ok_and(|it| events_of(it.topics()).any(|event| dating(event).is_some()));
+        let place = Place { rule_id: &definition.id, level: 0, has_stamps };
+        let actions = definition.actions.iter().map(|action| self.action(place, action, earlier)).collect();
         RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition }
     }
 
-    fn action(
-        &self,
-        rule_id: &str,
-        action: &Action,
-        level: usize,
-        earlier: Option<&RunningRule>,
-    ) -> RunningAction {
+    fn action(&self, place: Place<'_>, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
+        let Place { rule_id, level, has_stamps } = place;
         let fallbacks: Arc<[_]> = action
             .fallbacks
             .iter()
-            .map(|fallback| self.action(rule_id, fallback, level + 1, earlier))
+            .map(|fallback| {
+                self.action(Place { rule_id, level: level + 1, has_stamps: false }, fallback, earlier)
+            })
             .collect();
         let resource = action.resource().and_then(|id| self.resources.get(id));
         let compiled =
@@ -101,9 +111,10 @@ impl Builder<'_> {
                     queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
                 // A publisher that waits for the sink must not wait for a batch too.
                 let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
+                let gate = has_stamps.then(|| self.delivery.gate(&resource.definition.id));
                 queue = Some(Arc::new(self.delivery.open(
                     &name,
-                    QueueOptions { level, batch_time, sync_timeout: sender.sync_timeout, ..options },
+                    QueueOptions { level, batch_time, gate, sync_timeout: sender.sync_timeout, ..options },
                     sender.sink(resource.health.sink.clone()),
                 )?));
             }

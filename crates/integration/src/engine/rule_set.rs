@@ -9,6 +9,7 @@ use mqtt::{QoS, topic};
 use rules::EventType;
 
 use super::rule::RunningRule;
+use crate::delivery::Dating;
 use crate::events;
 
 pub(super) struct RuleSet {
@@ -39,6 +40,23 @@ pub(super) fn events_of(topics: &[String]) -> impl Iterator<Item = EventType> {
     let is_named =
         move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
     EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
+}
+
+/// `None` for the events of messages, which keep their order only within an action (ADR 0065).
+pub(super) fn dating(event: EventType) -> Option<Dating> {
+    match event {
+        EventType::ClientDisconnected => Some(Dating::Early),
+        EventType::ClientConnected
+        | EventType::ClientConnack
+        | EventType::ClientCheckAclComplete
+        | EventType::SessionSubscribed
+        | EventType::SessionUnsubscribed => Some(Dating::Now),
+        EventType::MessagePublish
+        | EventType::MessageDelivered
+        | EventType::MessageAcked
+        | EventType::MessageDropped
+        | EventType::DeliveryDropped => None,
+    }
 }
 
 /// The filters of `FROM` for published messages. A client cannot forge an event by publishing to its topic.

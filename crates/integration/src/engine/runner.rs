@@ -14,7 +14,7 @@ use super::host::{EventHost, Memories};
 use super::output::Output;
 use super::republish::plain_message;
 use super::rule::RunningRule;
-use super::rule_set::RuleSet;
+use super::rule_set::{RuleSet, dating};
 use super::run::Run;
 use crate::component::Origin;
 use crate::definition::OnActionFailed;
@@ -169,6 +169,7 @@ impl Runner {
         let columns = EventColumns::new(event, event_type, now, &self.state);
         let input = Input::new(&columns);
         self.output.replicated.trigger = event.into();
+        self.output.dating = dating(event_type);
         if let Some(qos) = self.set.published_events[event_type as usize] {
             let payload = input.all().to_json();
             let message = plain_message(EVENTS_PUBLISHER, event_type.topic(), qos, payload.as_bytes(), now);

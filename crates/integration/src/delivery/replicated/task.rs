@@ -65,6 +65,7 @@ impl ConsumerTask {
                 consumer.advance(limits, time, out);
                 (consumer.wake_at(time), consumer.is_closed())
             });
+            self.setup.seek_turns(&shared.replicated.consumer.lock().pipeline);
             if is_closed {
                 return self.alarms.end_all();
             }

@@ -1,0 +1,57 @@
+//! The question to the other nodes which records of some keys they still have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use cluster::NodeName;
+use futures_util::future::join_all;
+use node::Node;
+use node::control::message::ControlCommand;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use super::firsts::{ANSWER_LIMIT, FirstStamps};
+
+/// Time for which a peer is left out after it has not answered, as one of an earlier release does.
+const SILENCE: Duration = Duration::from_secs(10);
+
+pub struct Peers {
+    pub(super) node: Arc<Node>,
+    silent_since: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl Peers {
+    pub fn new(node: &Arc<Node>) -> Peers {
+        Peers { node: node.clone(), silent_since: Mutex::default() }
+    }
+
+    pub(super) fn exist(&self) -> bool {
+        self.node.shared.has_peers.load(Ordering::Relaxed)
+    }
+
+    pub(super) async fn ask(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
+        let mut peers = self.node.status().await.running_nodes;
+        self.silent_since.lock().retain(|peer, since| since.elapsed() < SILENCE && peers.contains(peer));
+        peers.retain(|peer| *peer != self.node.name && !self.silent_since.lock().contains_key(peer));
+        // `admin/src/api/resources.rs` answers this query.
+        let body = json!({"FirstStamps": [resource, keys]}).to_string().into_bytes();
+        let mut all = FirstStamps::default();
+        for (peer, answer) in
+            peers.iter().zip(join_all(peers.iter().map(|peer| self.ask_one(peer, &body))).await)
+        {
+            match answer {
+                Some(firsts) => all.merge(firsts),
+                None => _ = self.silent_since.lock().insert(peer.clone(), Instant::now()),
+            }
+        }
+        all
+    }
+
+    async fn ask_one(&self, peer: &str, body: &[u8]) -> Option<FirstStamps> {
+        let (name, body, limit) = (NodeName::parse(peer).ok()?, body.to_vec(), ANSWER_LIMIT);
+        let asked = self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
+        serde_json::from_slice(&asked.await.ok()?.ok()?).ok()
+    }
+}
