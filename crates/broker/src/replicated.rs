@@ -51,6 +51,7 @@ mod standing;
 pub(crate) mod switch_back;
 mod table;
 pub(crate) mod trail;
+pub(crate) mod unreleased;
 mod walk;
 
 pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};

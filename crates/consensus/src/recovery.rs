@@ -6,11 +6,11 @@ use raft::eraftpb::{Entry, EntryType};
 use crate::entry::{self, Applier};
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::{FORMAT, Journal, Location, Opening, RECORD_HEADER_BYTES, Turn, USED};
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, LogTime};
 use crate::lineage::{Lineage, Usage};
 use crate::log::Log;
 use crate::notes::Notes;
-use crate::{Effect, FORMAT_2_RULES, Fork, Machine, Moves, Written, codec};
+use crate::{Effect, FORMAT_2_RULES, Fork, Machine, Moves, Position, Written, codec};
 
 const SPAN_BYTES: u64 = 1 << 20;
 
@@ -63,6 +63,9 @@ impl<M: Machine> Recovery<M> {
         let mut loader = self.machine.loader();
         pieces.all(|piece| M::load(&mut loader, &piece, &Moves::default())).then_some(())?;
         self.machine.install(loader);
+        // The image lacks the time of its last entry, and no further one may follow.
+        let (LogTime { time, unix }, rules) = (head.ledger.time, self.machine.rules());
+        self.machine.begin(Position { index: head.index, time, unix, rules, ..Position::default() });
         self.is_damaged = self.journal.end < address;
         (self.journal.end, self.journal.is_used, self.notes) = (self.journal.end.max(address), true, notes);
         let (has_others, mut log) = (head.replicas.all().count() > 1, Log::new(archive, head.replicas));

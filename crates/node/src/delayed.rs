@@ -14,7 +14,7 @@ use std::time::Duration;
 use broker::Stamp;
 use broker::delayed::key;
 pub use broker::delayed::{Key, due};
-use mqtt::{Epoch, Message, MessageRef};
+use mqtt::{Epoch, Message, MessageRef, QoS};
 use parking_lot::Mutex;
 use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
@@ -93,7 +93,7 @@ impl Delayed {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Stores a message until it is due. `then` is called when it is on disk. Returns `false` if too many messages wait.
+    /// Stores a message until it is due. `then` is called when it is on disk, and synced if it has a copy. Returns `false` if too many messages wait.
     pub fn write(
         self: &Arc<Self>,
         message: &MessageRef<'_>,
@@ -109,11 +109,15 @@ impl Delayed {
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
         let delayed = Arc::clone(self);
-        let then = Box::new(move || {
+        // A merge may replace the history that has the copy, and this node then sends the message again from its store.
+        let needs_sync = self.has_copies && message.qos > QoS::AtMostOnce;
+        let (on_synced, on_written) = if needs_sync { (Some(then), None) } else { (None, Some(then)) };
+        let done = Box::new(move || {
             delayed.note_stored(key);
-            then();
+            on_written.into_iter().for_each(|then| then());
         });
-        self.change(Change::Put { key: key.to_be_bytes().into(), value: value.into() }, Some(then));
+        self.change(Change::Put { key: key.to_be_bytes().into(), value: value.into() }, Some(done));
+        on_synced.into_iter().for_each(|then| self.disk.sync(then));
         true
     }
 
@@ -255,7 +259,7 @@ impl Delayed {
 
 #[cfg(test)]
 mod tests {
-    use mqtt::{Properties, QoS};
+    use mqtt::Properties;
 
     use super::*;
 
@@ -317,6 +321,23 @@ mod tests {
         again.wipe().expect("reads");
         thread.stop();
         assert_eq!((again.count(), store.scan(&again.space).expect("reads").count()), (0, 0));
+    }
+
+    #[test]
+    fn a_message_with_a_copy_is_synced_before_its_acknowledgement() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::open(dir.path()).expect("opens");
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let delayed =
+            Delayed { has_copies: true, ..Delayed::open(&store, thread.disk(), None).expect("opens") };
+        let (delayed, (done, stored)) = (Arc::new(delayed), std::sync::mpsc::channel());
+        for n in 1..=3 {
+            let (disk, done) = (thread.disk(), done.clone());
+            let then = Box::new(move || _ = done.send(disk.sync_times().counts.iter().sum::<u64>()));
+            assert!(delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }, then));
+            assert!(stored.recv().expect("it is stored") >= n);
+        }
+        thread.stop();
     }
 
     #[tokio::test]

@@ -28,6 +28,10 @@ impl DelayedStore {
         self.0.insert(key, (message, now));
     }
 
+    pub fn sync(&mut self) {
+        self.0.values_mut().for_each(|(_, written_at)| *written_at = 0);
+    }
+
     pub fn lose_power(&mut self, now: u64) {
         self.0.retain(|_, (_, written_at)| *written_at + UNSYNCED_MS <= now);
     }
@@ -135,7 +139,7 @@ impl DelayedTasks {
             return;
         };
         self.has_uncopied |= wants_all;
-        // The store is synced after the Raft log, so a power cut may have taken messages from it.
+        // A power cut may have taken inherited messages from the store.
         if !std::mem::replace(&mut self.is_restored, true)
             && let CopyAnswer::Keys(keys) = self.ask(CopyQuery::From(0), node)
             && let absent = node.store.absent(keys)

@@ -16,8 +16,12 @@ use super::session::Session;
 use super::sessions::delayed::DelayedRecord;
 use super::sessions::wills::WillRecord;
 use super::sessions::{Counters, Sessions};
+use super::unreleased::Fingerprint;
 use super::walk::{Owner, Walk};
 
+/// Begins the key of no group. The slot of a session and its fingerprints follow as numbers. Release 0.3 refuses an unknown kind of record,
+/// but overlooks a group without items behind the last session.
+const FINGERPRINTS: &str = "\0fingerprints ";
 const PIECE_BYTES: usize = 256 << 10;
 /// No node has the memory for more sessions.
 const SLOTS_MAX: u32 = 1 << 28;
@@ -31,7 +35,7 @@ enum Record<'a> {
     Counters(Counters),
     /// By ascending slot.
     Session(SessionRecord<'a>),
-    /// The key of a shared group with a work queue.
+    /// The key of a shared group with a work queue, or a text that begins with [`FINGERPRINTS`].
     Group(&'a str),
     /// Of the last session or group, see [`Cursor`].
     Items(Raw<'a>),
@@ -59,6 +63,8 @@ pub struct Image {
     walk: Walk,
     /// They follow the queues.
     copies: Box<dyn Iterator<Item = Record<'static>> + Send>,
+    /// The texts of the sessions so far. They follow the queues too.
+    fingerprints: Vec<String>,
     piece: Vec<u8>,
     has_addresses: bool,
 }
@@ -69,7 +75,7 @@ impl Image {
         codec::put(&mut piece, &Record::Counters(sessions.counters));
         let (wills, delayed) = (sessions.wills.records(), sessions.delayed.records());
         let copies = Box::new(wills.map(Record::Will).chain(delayed.map(Record::Delayed)));
-        Image { walk: Walk::new(sessions), copies, piece, has_addresses: true }
+        Image { walk: Walk::new(sessions), copies, fingerprints: Vec::new(), piece, has_addresses: true }
     }
 
     /// The image without its addresses, which is the same on all replicas.
@@ -88,6 +94,7 @@ impl consensus::Image for Image {
             match (step.is_first, step.owner, step.session) {
                 (true, Owner::Session(slot), Some(session)) => {
                     codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session, &step.queue)));
+                    self.fingerprints.extend(fingerprints_text(*slot, &session.awaiting_rel.fingerprints));
                     if step.queue.pace != Pace::NONE {
                         codec::put(&mut piece, &Record::Pace(step.queue.pace));
                     }
@@ -118,8 +125,18 @@ impl consensus::Image for Image {
             }
             codec::put(&mut piece, &record);
         }
+        while piece.len() < PIECE_BYTES
+            && let Some(text) = self.fingerprints.pop()
+        {
+            codec::put(&mut piece, &Record::Group(&text));
+        }
         Some(piece).filter(|piece| !piece.is_empty())
     }
+}
+
+fn fingerprints_text(slot: u32, all: &[Fingerprint]) -> Option<String> {
+    let add = |text, Fingerprint { id, sum }: &Fingerprint| text + format!(" {id} {sum}").as_str();
+    (!all.is_empty()).then(|| all.iter().fold(format!("{FINGERPRINTS}{slot}"), add))
 }
 
 pub struct Loader {
@@ -145,6 +162,9 @@ impl Loader {
                     let session = &mut self.sessions.table[self.owner.as_ref()?.slot()?];
                     let (limits, queue) = (session.limits(), session.queue_mut());
                     (queue.limits, queue.pace) = (limits, pace);
+                }
+                Record::Group(text) if text.starts_with(FINGERPRINTS) => {
+                    self.add_fingerprints(&text[FINGERPRINTS.len()..])?
                 }
                 Record::Group(key) => self.owner = Some(Owner::Group(key.into())),
                 Record::Will(record) => self.sessions.wills.load(record),
@@ -183,6 +203,17 @@ impl Loader {
         let queue = session.queue_mut();
         (queue.next, queue.handed) = (next, handed);
         self.sessions.insert(slot, session);
+        Some(())
+    }
+
+    fn add_fingerprints(&mut self, text: &str) -> Option<()> {
+        let mut numbers = text.split(' ');
+        let slot =
+            numbers.next()?.parse().ok().filter(|slot| self.sessions.table.pages.get(*slot).is_some())?;
+        while let Some(id) = numbers.next() {
+            let fingerprint = Fingerprint { id: id.parse().ok()?, sum: numbers.next()?.parse().ok()? };
+            self.sessions.table[slot].awaiting_rel.fingerprints.push(fingerprint);
+        }
         Some(())
     }
 

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
-use consensus::{Blob, Contents, Draft, Fork};
+use consensus::{Blob, Contents, Draft, Fork, NodeKey};
 
 use super::backlog::{Backlog, BlockPool};
 use super::item::Item;
 use super::queue::{Queue, packet_id};
-use super::request::{Adopted, Checked, Extension, Recipient, Request, Terms};
-use super::session::{Presence, Session};
+use super::request::{Adopted, Checked, Extension, Past, Recipient, Request, Terms};
+use super::session::{Parting, Presence, Session};
 use super::sessions::Sessions;
 use super::walk::Walk;
 use crate::groups::tag_of;
@@ -21,7 +21,11 @@ use crate::groups::tag_of;
 const PROPOSAL_BYTES: usize = 256 << 10;
 
 /// The queues of the history that goes on. Their messages are not imported again.
-pub struct Known(Walk);
+pub struct Known {
+    walk: Walk,
+    /// The node that imports.
+    own: Option<NodeKey>,
+}
 
 /// The sessions and messages that a history has got behind its fork.
 pub struct Remainder {
@@ -35,6 +39,14 @@ struct LeftSession {
     /// They create the session, and are needed also without a message.
     requests: Box<[u8]>,
     is_needed: bool,
+    /// If a client may have used it since the fork.
+    usage: Option<Usage>,
+}
+
+struct Usage {
+    created_at: u64,
+    /// Set if its connection is from before the fork, and was lost with its node. Only this node can have served that.
+    only_on: Option<NodeKey>,
 }
 
 /// The proposals of an import. They need the current rules.
@@ -67,7 +79,7 @@ struct Addressed {
 
 impl Sessions {
     pub fn known(&self) -> Known {
-        Known(Walk::new(self))
+        Known { walk: Walk::new(self), own: self.at.own }
     }
 
     /// The part of this state that another history may lack. It does not need the state, so the memory is free for the other one.
@@ -75,7 +87,12 @@ impl Sessions {
         let mut remainder = Remainder { fork, sessions: Vec::new(), groups: Vec::new() };
         let mut pool = BlockPool::default();
         for (_, session) in self.table.iter() {
-            let mut items = candidates(&session.queue(), fork);
+            let usage = (was_used(session, fork) && !session.is_buffer()).then(|| Usage {
+                created_at: session.created_at,
+                only_on: Some(session.node).filter(|_| !session.has_been_attached_since(fork.index)),
+            });
+            let mut items =
+                candidates(&session.queue(), if usage.is_some() { Fork::default() } else { fork });
             items.share_all(&mut pool);
             let has_work = session.subscriptions.iter().any(|s| self.work_queues.contains_key(&s.filter));
             let is_needed = has_work || was_used(session, fork);
@@ -83,9 +100,9 @@ impl Sessions {
                 let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
                 let groups = filters.map(|s| (tag_of(&s.filter), s.filter.clone())).collect();
                 let mut requests = Vec::new();
-                put_session(&mut requests, session, fork);
+                put_session(&mut requests, session, fork, self.at.time);
                 let source = Source { client: Arc::from(&*session.id), groups, items };
-                remainder.sessions.push(LeftSession { source, requests: requests.into(), is_needed });
+                remainder.sessions.push(LeftSession { source, requests: requests.into(), is_needed, usage });
             }
         }
         for (key, queue) in &self.work_queues {
@@ -99,22 +116,28 @@ impl Sessions {
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
         for (_, session) in self.table.iter().filter(|(_, session)| was_used(session, fork)) {
-            put_session(next_proposal(&mut proposals), session, fork);
+            put_session(next_proposal(&mut proposals), session, fork, self.at.time);
         }
         proposals.into()
     }
 }
 
 impl Remainder {
-    pub fn import(self, Known(known): Known) -> Import {
+    pub fn import(self, Known { walk: known, own }: Known) -> Import {
         let ids: BTreeSet<&str> = self.sessions.iter().map(|left| &*left.source.client).collect();
         let sessions = (0..known.pages.end()).filter_map(|slot| known.pages.get(slot));
         let sessions: BTreeMap<&str, &Session> =
             sessions.filter(|s| ids.contains(&*s.id)).map(|s| (&*s.id, s)).collect();
         let (mut import, mut pool) = (Import::default(), BlockPool::default());
-        for LeftSession { mut source, requests, is_needed } in self.sessions {
-            let other = sessions.get(&*source.client).map(|session| session.queue());
-            source.items = lacking(source.items, other.as_deref(), self.fork);
+        for LeftSession { mut source, requests, is_needed, usage } in self.sessions {
+            let other = sessions.get(&*source.client);
+            // The other history has let the session expire while this one has served its client. Its earlier messages are gone there too.
+            let has_ended_there = usage.is_some_and(|Usage { created_at, only_on }| {
+                only_on.is_none_or(|node| Some(node) == own)
+                    && other.is_none_or(|other| other.created_at != created_at)
+            });
+            let fork = if has_ended_there { Fork::default() } else { self.fork };
+            source.items = lacking(source.items, other.map(|session| session.queue()).as_deref(), fork);
             source.items.share_all(&mut pool);
             if source.items.len > 0 || is_needed {
                 next_proposal(&mut import.sessions).extend_from_slice(&requests);
@@ -173,7 +196,8 @@ fn lacking(mut own: Backlog, other: Option<&Queue>, fork: Fork) -> Backlog {
     own
 }
 
-fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork) {
+/// `time` is that of the last entry. The history may have lasted longer, which makes the session end later than it has to.
+fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork, time: u64) {
     let terms = Terms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
     // The other side knows the will of an earlier connection.
     let will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
@@ -182,7 +206,22 @@ fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork) {
     let held = queue.window.iter().filter(|item| item.qos() == 2);
     let messages = held.map(|item| (packet_id(item.position), None, item.options, 0)).collect();
     let (subscriptions, awaiting_rel) = (session.subscriptions.to_vec(), Vec::new());
-    Extension::Import { subscribes: fork.index == 0 || session.has_been_attached_since(fork.index) }.put(out);
+    let (is_disconnected, absent_ms) = match session.presence {
+        Presence::Attached { .. } | Presence::Detached { how: Parting::Prepared, .. } => (false, 0),
+        Presence::Detached { how, time: since, .. } => {
+            (how == Parting::Disconnected, time.saturating_sub(since))
+        }
+    };
+    let past = Past {
+        fork: fork.index,
+        used_on: was_used(session, fork).then_some(session.node),
+        is_disconnected,
+        absent_ms,
+        fingerprints: session.awaiting_rel.fingerprints.clone(),
+        dropped: session.dropped,
+    };
+    let subscribes = fork.index == 0 || session.has_been_attached_since(fork.index);
+    Extension::Import { subscribes, past: Some(past) }.put(out);
     codec::put(
         out,
         &Request::Adopt(Box::new(Adopted { terms, subscriptions, will, awaiting_rel, messages })),

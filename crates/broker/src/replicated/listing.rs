@@ -168,7 +168,7 @@ impl Replica {
             mqueue_bytes,
             mqueue_max: session.limits().count as usize,
             mqueue_dropped,
-            awaiting_rel: session.awaiting_rel.len(),
+            awaiting_rel: session.awaiting_rel.ids.len(),
             awaiting_rel_max: 0,
             packets_in: 0,
             packets_out: 0,

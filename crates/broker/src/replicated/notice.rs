@@ -192,6 +192,7 @@ pub(crate) struct Attached {
     pub created_at: u64,
     pub subscriptions: Box<[Subscription]>,
     pub awaiting_rel: Vec<u16>,
+    pub doubtful: Box<[super::unreleased::Fingerprint]>,
     /// The messages before this position may have been sent. They are `window`; the others follow as deliveries.
     pub sent: u64,
     pub window: Vec<Item>,

@@ -24,6 +24,7 @@ use super::request::{
 use super::run;
 use super::switch_back::{Overlap, Step, SwitchBack};
 use super::trail::PublishedWills;
+use super::unreleased::Fingerprint;
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
@@ -64,6 +65,9 @@ pub(crate) struct Attachment {
     pub has_qos0: bool,
     /// Set while the session goes back into memory.
     pub switch: Option<Box<Overlap>>,
+    /// The QoS 2 messages that the client may repeat, and the last one that it has published.
+    pub doubtful: Box<[Fingerprint]>,
+    pub last_published: Fingerprint,
 }
 
 /// A session that the Raft log has attached, and that the shard has not opened yet.

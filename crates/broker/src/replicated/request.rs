@@ -12,6 +12,7 @@ use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::item::{Mark, Stored};
+use super::unreleased::Fingerprint;
 use crate::delayed::Key;
 
 /// The first byte of an [`Extension`]. No frame begins with it.
@@ -82,6 +83,9 @@ pub(crate) enum Extension<'a> {
     /// existing session gets its subscriptions too.
     Import {
         subscribes: bool,
+        /// Release 0.3 neither writes nor reads it. It needs rules 3.
+        #[serde(deserialize_with = "codec::or_default")]
+        past: Option<Past>,
     },
     /// A message from another history.
     Imported(Checked<'a>, Vec<Recipient<'a>>),
@@ -121,6 +125,22 @@ pub(crate) enum Extension<'a> {
     },
     /// Has each node report when it has applied this entry, as for a new subscription. It needs rules 3.
     Barrier,
+    /// Follows a message of [`Publisher::Once`]. It needs rules 3.
+    Fingerprint(Handle, Fingerprint),
+}
+
+/// The state of an imported session beside that in [`Adopted`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Past {
+    /// The last entry that both histories have.
+    pub fork: u64,
+    /// The node of its last connection, unless that has ended before the fork.
+    pub used_on: Option<NodeKey>,
+    /// Its connection has ended in order, at least so many milliseconds ago. Otherwise its node was lost then.
+    pub is_disconnected: bool,
+    pub absent_ms: u64,
+    pub fingerprints: Vec<Fingerprint>,
+    pub dropped: u32,
 }
 
 /// The settings of a zone for a queue. A limit of 0 is none.

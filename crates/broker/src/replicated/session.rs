@@ -11,6 +11,7 @@ use super::notice::Backlog;
 use super::packed::SessionQueue;
 use super::queue::{Limits, Queue};
 use super::request::{Address, Facts, QueueRules, Rules, Subscription, Terms, Will};
+use super::unreleased::Unreleased;
 use crate::client::NEVER;
 use crate::will::End;
 
@@ -18,6 +19,7 @@ use crate::will::End;
 /// connect again.
 const SETTLE_MS: u64 = 2_000;
 
+/// `sessions/merge.rs` has the rule of each field for a merge of two histories.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Session {
     pub id: Box<str>,
@@ -32,13 +34,12 @@ pub(super) struct Session {
     /// Sorted by filter.
     pub subscriptions: Box<[Subscription]>,
     pub will: Option<Box<Will>>,
-    /// Packet identifiers of QoS 2 messages from the client, until their PUBREL.
-    pub awaiting_rel: Lazy<Vec<u16>>,
+    pub awaiting_rel: Lazy<Unreleased>,
     /// Messages that the queue had no capacity for.
     pub dropped: u32,
-    /// An image has it in records of its own.
+    /// An image has it in records of its own. [`Session::queue`] reads it.
     #[serde(skip)]
-    queue: SessionQueue,
+    pub queue: SessionQueue,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -67,6 +68,16 @@ pub(super) enum Parting {
 impl Presence {
     pub fn detached(how: Parting, Position { index, time, unix, .. }: Position) -> Presence {
         Presence::Detached { how, index, time, unix }
+    }
+
+    pub fn ends_at(self, rules: Rules) -> Option<u64> {
+        self.after(rules.expiry).filter(|_| rules.expiry != NEVER)
+    }
+
+    fn after(self, seconds: u32) -> Option<u64> {
+        let Presence::Detached { how, time, .. } = self else { return None };
+        let least = if how == Parting::Disconnected { 0 } else { SETTLE_MS };
+        Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
     }
 }
 
@@ -191,7 +202,7 @@ impl Session {
     }
 
     pub fn will_at(&self) -> Option<u64> {
-        self.after(self.will.as_ref()?.delay.min(self.rules.expiry))
+        self.presence.after(self.will.as_ref()?.delay.min(self.rules.expiry))
     }
 
     /// True if its will is published so long after the loss of its node.
@@ -206,17 +217,18 @@ impl Session {
     }
 
     pub fn ends_at(&self) -> Option<u64> {
-        self.after(self.rules.expiry).filter(|_| self.rules.expiry != NEVER)
+        self.presence.ends_at(self.rules)
     }
 
     pub fn due_at(&self) -> Option<u64> {
         self.will_at().or(self.ends_at())
     }
 
-    fn after(&self, seconds: u32) -> Option<u64> {
-        let Presence::Detached { how, time, .. } = self.presence else { return None };
-        let least = if how == Parting::Disconnected { 0 } else { SETTLE_MS };
-        Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
+    /// The client may have released its packet identifiers in another history, and use them for new messages.
+    pub fn doubt_packet_ids(&mut self) {
+        if !self.awaiting_rel.ids.is_empty() {
+            self.awaiting_rel.ids.clear();
+        }
     }
 
     /// Sets the subscription to a filter, or ends it. Returns the former one.

@@ -7,6 +7,7 @@ pub(super) mod delayed;
 mod events;
 mod groups;
 mod limits;
+mod merge;
 mod messages;
 mod presence;
 mod queues;
@@ -126,7 +127,7 @@ pub struct Sessions {
     /// The same by client, until the driver takes them.
     pub(super) drops: crate::Drops,
     /// The entry that is being applied.
-    at: Position,
+    pub(super) at: Position,
     /// For each shard of this node.
     pub(super) notices: Vec<Vec<Notice>>,
     /// Sessions of this node's connections whose backlog has changed.
@@ -324,7 +325,7 @@ impl Sessions {
         match change {
             Change::Taken(id) => self.remove_taken(slot, once(id)),
             Change::Received(id) => self.change_queue(slot, |editor| editor.queue.release(id)),
-            Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
+            Change::Released(id) => self.table[slot].awaiting_rel.release(id),
             Change::Subscribe(subscription) => self.subscribe(slot, subscription),
             Change::Unsubscribe(filter) => {
                 let old = self.set_subscription(slot, filter, None);

@@ -215,6 +215,7 @@ impl Shard {
             created_at,
             subscriptions,
             awaiting_rel,
+            doubtful,
             sent,
             window,
             backlog,
@@ -236,6 +237,8 @@ impl Shard {
             is_member: false,
             has_qos0: false,
             switch: None,
+            doubtful,
+            last_published: Default::default(),
         };
         self.outbox.set_attachment(slot, Some(attachment));
         if late_until > 0

@@ -65,6 +65,9 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
+        if published.ticket.qos() == QoS::ExactlyOnce && self.answers_repetition(slot, published, now, fx) {
+            return 0;
+        }
         self.count_published(slot, published.qos, 1);
         if let Err(reason) = self.admit(slot, conn, published, now, fx) {
             self.not_admitted(slot, published, reason, fx);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mqtt::packet::{Ack, AckKind};
-use mqtt::session::{AckTicket, Burst, Request, Session};
+use mqtt::session::{AckTicket, Burst, Published, Request, Session};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::events::report_of_log;
@@ -20,6 +20,7 @@ use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::packet_id;
 use crate::replicated::request::{self, Address, Change, Extension, Publisher};
+use crate::replicated::unreleased::Fingerprint;
 use crate::replicated::{Batch, Notices, short_wait_ms};
 use crate::subscription::Subscription;
 use crate::targets::Targets;
@@ -300,11 +301,37 @@ impl Shard {
             return true;
         }
         session.defer_ack(ack);
+        if let Publisher::Once(_, handle, id) = by
+            && let Some(last) = self.outbox.attachment(slot).map(|own| own.last_published)
+            && last.id == id
+        {
+            self.outbox.lazy_extension(&Extension::Fingerprint(handle, last));
+        }
         self.outbox.slow_down(client.serial, weight);
         let ticket = self.tickets.hold(ticket);
         self.await_ticket(slot, conn, ack, reason, ticket, fx);
         self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
         true
+    }
+
+    /// Takes the fingerprint of a QoS 2 message. Returns true if the Raft log has the message already, under a doubtful identifier.
+    #[inline(never)]
+    pub(super) fn answers_repetition(
+        &mut self,
+        slot: u32,
+        published: &Published<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let (ack, staged) = (published.ticket, self.outbox.staged_count);
+        let Some((id, own)) = ack.qos2_packet_id().zip(self.outbox.attachment(slot)) else { return false };
+        own.last_published = Fingerprint::new(id, published);
+        let is_repeated = published.dup && own.doubtful.contains(&own.last_published);
+        if own.doubtful.iter().any(|old| old.id == id) {
+            own.doubtful = own.doubtful.iter().filter(|old| old.id != id).copied().collect();
+        }
+        // The request has no message, and ends the doubt.
+        is_repeated && self.log_publish(slot, ack, Reason::Success, None, staged, now, fx)
     }
 
     /// Requests all messages of a burst with QoS 1, and lets their answers wait. `ack` and `first` are those of the first message.

@@ -74,7 +74,7 @@ pub struct Keeper {
 impl Keeper {
     /// Works for as long as it is polled, while the module is on.
     pub async fn run(self, mut settings: LiveSettings) {
-        // The store is synced after the Raft log, so a power cut may have taken messages from it.
+        // A power cut may have taken inherited messages from the store.
         let (mut is_restored, mut uncopied) = (false, None);
         while settings.wait_for(|settings| settings.modules.delayed).await.is_ok() {
             let mut has_more = false;

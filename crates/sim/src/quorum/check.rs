@@ -12,8 +12,6 @@ pub(super) mod refusals;
 pub(super) mod replicas;
 pub(super) mod wills;
 
-use crate::seeds::QUORUM_PAIRS;
-
 /// A check that finds a fault of today's broker.
 pub struct ExpectedFailure {
     pub check: &'static str,
@@ -23,10 +21,7 @@ pub struct ExpectedFailure {
 
 /// These checks are off unless a run names them, as `make sim CHECK=NAME` does. To remove a row switches its check on. A test fails when
 /// a fault of this list is gone. `docs/dev/known-issues.md` describes the faults.
-pub const EXPECTED_FAILURES: [ExpectedFailure; 3] = [
-    ExpectedFailure { check: expiry::AFTER_MERGE, seed: QUORUM_PAIRS + 5 },
-    ExpectedFailure { check: delayed::AFTER_MERGE, seed: QUORUM_PAIRS + 28 },
-    ExpectedFailure { check: duplicates::AFTER_GOING_ALONE, seed: QUORUM_PAIRS + 4 },
+pub const EXPECTED_FAILURES: [ExpectedFailure; 0] = [
 ];
 
 /// The state of the checks that have any.

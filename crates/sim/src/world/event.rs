@@ -29,8 +29,14 @@ pub enum Event {
     ToSinkTask { host: usize, run: u64, input: SinkInput },
     /// A node with a replica goes on with its stop.
     StopStep { host: usize, run: u64 },
-    /// Records are on disk. The tickets are those of the shards that wait for them.
-    Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, broker::Ticket)> },
+    /// Records are on disk. The tickets are those of the shards that wait for them. A delayed message asks for a sync.
+    Stored {
+        host: usize,
+        run: u64,
+        records: Vec<DiskRecord>,
+        tickets: Vec<(usize, broker::Ticket)>,
+        is_synced: bool,
+    },
     /// Bytes of a client reach its node; `end` closes the connection.
     ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
     /// Bytes of a node reach a client; `end` closes the connection.

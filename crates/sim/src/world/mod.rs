@@ -279,9 +279,12 @@ impl World {
                     self.drain(host);
                 }
             }
-            Event::Stored { host, run, records, tickets } => {
+            Event::Stored { host, run, records, tickets, is_synced } => {
                 if self.runs(host, run) {
                     self.hosts[host].disk.store(records);
+                    if is_synced {
+                        self.hosts[host].disk.delayed.sync();
+                    }
                     for (shard, ticket) in tickets {
                         self.shard_message(host, shard, ShardMessage::Stored(ticket));
                     }

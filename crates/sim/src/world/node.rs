@@ -179,6 +179,7 @@ impl World {
         let Host { process: Some(process), disk, .. } = &mut self.hosts[host] else { return };
         let run = process.run;
         let records = std::mem::take(&mut process.control.store.unsynced);
+        let is_synced = process.workers.iter().any(|worker| !worker.io.delayed.is_empty());
         let mut tickets = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {
             worker
@@ -192,7 +193,7 @@ impl World {
             let last = self.queues.entry((host, self.shards, usize::MAX)).or_default();
             *last = (self.now + self.rng.random_range(1..8)).max(*last);
             let at = *last;
-            self.push(at, Event::Stored { host, run, records, tickets });
+            self.push(at, Event::Stored { host, run, records, tickets, is_synced });
         }
     }
 

@@ -52,10 +52,7 @@ impl Sessions {
         if let Publisher::Once(_, handle, id) = by {
             // The newer connection knows nothing of this message, and takes it when the client repeats it.
             let Some(slot) = self.held(from, handle) else { return };
-            let awaiting_rel = &mut self.table[slot].awaiting_rel;
-            if !awaiting_rel.contains(&id) {
-                awaiting_rel.push(id);
-            }
+            self.table[slot].awaiting_rel.insert(id);
         }
         let Some(frame) = frame::parse(bytes) else { return };
         let Ok(encoded) = EncodedMessage::check(frame.message) else { return };

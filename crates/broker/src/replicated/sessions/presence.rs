@@ -4,7 +4,6 @@ use consensus::NodeKey;
 use mqtt::Epoch;
 
 use super::Sessions;
-use crate::replicated::lazy::Lazy;
 use crate::replicated::notice::{Answer, Attached, Counted, Notice};
 use crate::replicated::pace::Pace;
 use crate::replicated::request::{Attach, Handle, Terms};
@@ -62,9 +61,8 @@ impl Sessions {
             // A packed queue has to get the limits by which it was counted.
             session.queue_mut();
             let facts = counts_sent.then(|| session.widened(terms.facts.0, unix)).flatten();
-            // The client may have released these identifiers on the other side of a split, and use them for new messages.
             if (1..forked_until).contains(&session.attached_in) {
-                session.awaiting_rel = Lazy::default();
+                session.doubt_packet_ids();
             }
             session.presence = Presence::Attached { address, attachment };
             (session.node, session.attached_in) = (node, index);
@@ -83,7 +81,8 @@ impl Sessions {
             expiry: terms.rules.expiry,
             created_at: *created_at,
             subscriptions: subscriptions.clone(),
-            awaiting_rel: awaiting_rel.to_vec(),
+            awaiting_rel: awaiting_rel.ids.clone(),
+            doubtful: awaiting_rel.doubtful(),
             sent: queue.handed,
             window: queue.window.iter().copied().collect(),
             backlog: session.backlog(),

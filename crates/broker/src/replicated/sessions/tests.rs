@@ -9,7 +9,10 @@ use crate::frame::{self, Head, Publication, Reach};
 use crate::groups::{Pick, Rng};
 use crate::replicated::item::Item;
 use crate::replicated::queue::packet_id;
-use crate::replicated::request::{Address, Adopted, Attach, Body, Checked, Publisher, Rules, Terms, Will};
+use crate::replicated::request::{
+    Address, Adopted, Attach, Body, Checked, Past, Publisher, Rules, Terms, Will,
+};
+use crate::replicated::unreleased::Fingerprint;
 
 fn one_of<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize]
@@ -74,6 +77,8 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
         1 => Extension::Yield(filter, 0).put(&mut bytes),
         2 => Extension::Abandon(filter).put(&mut bytes),
         3 => Extension::Expire(slot).put(&mut bytes),
+        4 => Extension::Fingerprint(Handle { slot, attachment }, Fingerprint { id: 1, sum: slot })
+            .put(&mut bytes),
         _ => {}
     }
     let request = match rng.below(16) {
@@ -94,7 +99,15 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
         10 => Request::Prepare(terms, vec![subscription]),
         11 => {
             if rng.below(2) == 0 {
-                Extension::Import { subscribes: keeps_qos0 }.put(&mut bytes);
+                let past = Past {
+                    fork: rng.below(400),
+                    used_on: None,
+                    is_disconnected: upgrades_qos,
+                    absent_ms: rng.below(4_000),
+                    fingerprints: vec![Fingerprint { id: packet_id, sum: slot }],
+                    dropped: slot,
+                };
+                Extension::Import { subscribes: keeps_qos0, past: Some(past) }.put(&mut bytes);
             }
             let messages = vec![(packet_id, Some(first), 1, 0), (0, Some(second), 2, 0)];
             Request::Adopt(Box::new(Adopted {

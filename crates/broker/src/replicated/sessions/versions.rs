@@ -5,6 +5,7 @@
 
 use consensus::{FORMAT_2_RULES, NodeKey};
 
+use super::merge::Imported;
 use super::{RULES_3, Sessions};
 use crate::replicated::notice::Notice;
 use crate::replicated::pace::Pace;
@@ -24,6 +25,9 @@ impl Sessions {
     #[cold]
     pub(super) fn change_rules(&mut self, rules: u8) {
         self.counters.rules = rules;
+        if !self.has_rules_3() {
+            self.forget_fingerprints();
+        }
         let slots: Vec<u32> = self
             .table
             .iter()
@@ -49,6 +53,14 @@ impl Sessions {
             for (item, n) in self.take_work_queue(&key).iter(0).zip(0..) {
                 self.pass_on(&key, item.affinity.checked_sub(1).map_or(n, u64::from), &item);
             }
+        }
+    }
+
+    fn forget_fingerprints(&mut self) {
+        let have_some =
+            self.table.iter().filter(|(_, session)| !session.awaiting_rel.fingerprints.is_empty());
+        for slot in have_some.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.table[slot].awaiting_rel.fingerprints.clear();
         }
     }
 
@@ -89,12 +101,15 @@ impl Sessions {
                     all.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix))
                 });
             }
-            Extension::Import { subscribes } => {
+            Extension::Import { subscribes, past } => {
                 if let Some(Request::Adopt(adopted)) = others.take() {
-                    if subscribes {
-                        self.add_subscriptions(&adopted);
-                    }
-                    self.append_imported(from, *adopted, others.whole);
+                    let past = past.filter(|_| self.has_rules_3());
+                    self.merge(Imported { from, adopted: *adopted, subscribes, past }, others.whole);
+                }
+            }
+            Extension::Fingerprint(handle, fingerprint) => {
+                if let Some(slot) = self.held(from, handle).filter(|_| self.has_rules_3()) {
+                    self.table[slot].awaiting_rel.set_fingerprint(fingerprint);
                 }
             }
             Extension::Will(request) => self.change_wills(from, request),

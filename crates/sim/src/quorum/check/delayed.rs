@@ -5,8 +5,6 @@ use crate::quorum::troubles::Troubles;
 use crate::violation::{Verdict, require};
 
 const NAME: &str = "delayed";
-/// The message was acknowledged by one of two nodes that had gone on alone.
-pub const AFTER_MERGE: &str = "delayed-after-merge";
 /// Milliseconds by which the wall clocks differ without a jump.
 const SKEW_MS: u64 = 3;
 
@@ -19,11 +17,9 @@ pub fn is_due(history: &History, number: u64, troubles: &Troubles, now: u64) -> 
 }
 
 pub fn all_arrived(history: &History) -> Verdict {
-    let owed = history.acknowledged().filter(|(_, message)| message.delay.is_some() && !message.is_waived);
-    let missing = owed.filter(|(_, message)| message.receivers.is_empty());
-    // The latest one is the least likely to have met a fork.
-    missing.last().map_or(Ok(()), |(number, message)| {
-        let name = if history.forks.any_since(message.sent_at) { AFTER_MERGE } else { NAME };
-        require(false, name, || format!("the delayed message {number} never came"))
+    let mut owed =
+        history.acknowledged().filter(|(_, message)| message.delay.is_some() && !message.is_waived);
+    owed.try_for_each(|(number, message)| {
+        require(!message.receivers.is_empty(), NAME, || format!("the delayed message {number} never came"))
     })
 }

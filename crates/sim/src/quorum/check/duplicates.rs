@@ -6,15 +6,12 @@ use crate::quorum::history::{Audience, History};
 use crate::violation::{Verdict, require};
 
 const NAME: &str = "duplicates";
-/// One of two nodes has gone on alone, but the other one was dead or had no clients.
-pub const AFTER_GOING_ALONE: &str = "duplicates-after-going-alone";
 
 /// To be called before the delivery is recorded.
 pub fn is_first(history: &History, audience: Audience, number: u64) -> Verdict {
     let message = history.message(number);
     let is_excused = message.qos < QoS::ExactlyOnce || history.forks.two_sided_since(message.sent_at);
-    let name = if history.counts.alone > 0 { AFTER_GOING_ALONE } else { NAME };
-    require(is_excused || !message.receivers.contains(&audience), name, || {
+    require(is_excused || !message.receivers.contains(&audience), NAME, || {
         format!("{audience:?} got the QoS 2 message {number} twice")
     })
 }

@@ -5,8 +5,6 @@ use crate::quorum::history::Forks;
 use crate::violation::{Verdict, require};
 
 const NAME: &str = "expiry";
-/// The session has ended after two nodes have merged their histories.
-pub const AFTER_MERGE: &str = "expiry-after-merge";
 
 /// A client has found no session. It has sent the last confirmed request at `alive_at`, and this CONNECT at `connected_at`.
 pub fn has_expired(
@@ -15,10 +13,8 @@ pub fn has_expired(
     [alive_at, connected_at, now]: [u64; 3],
     forks: &Forks,
 ) -> Verdict {
-    let expiry = u64::from(expiry_secs) * 1_000;
-    let ends_at = alive_at + expiry;
-    let name = if forks.any_since(alive_at.saturating_sub(expiry)) { AFTER_MERGE } else { NAME };
-    require(now >= ends_at || forks.any_since(connected_at), name, || {
+    let ends_at = alive_at + u64::from(expiry_secs) * 1_000;
+    require(now >= ends_at || forks.any_since(connected_at), NAME, || {
         format!("the session of {client} has ended, but lasts until {ends_at}")
     })
 }

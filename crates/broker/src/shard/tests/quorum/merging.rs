@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn pair() -> Cluster {
+pub(super) fn pair() -> Cluster {
     let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
     absent(&nodes[0], "device", "t", 1);
     publish(&nodes[0], 1..=3);
@@ -10,7 +10,7 @@ fn pair() -> Cluster {
 }
 
 #[track_caller]
-fn goes_on_alone(node: &Node) {
+pub(super) fn goes_on_alone(node: &Node) {
     node.until("the node goes on alone", || {
         let replica = node.replica();
         replica.group.generation == 2 && !replica.is_waiting
@@ -18,7 +18,7 @@ fn goes_on_alone(node: &Node) {
 }
 
 #[track_caller]
-fn are_merged(nodes: &Cluster, queued: u64) {
+pub(super) fn are_merged(nodes: &Cluster, queued: u64) {
     nodes.is_healthy();
     nodes.until("all is imported", || {
         nodes.iter().all(|node| !node.has_import() && node.replica().queued == queued)

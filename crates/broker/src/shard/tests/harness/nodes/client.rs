@@ -241,6 +241,24 @@ impl Client {
         publish.packet_id
     }
 
+    /// Sends a QoS 2 message with this packet identifier and DUP flag, and waits for its PUBREC. It sends no PUBREL.
+    #[track_caller]
+    pub fn begin_exchange(&mut self, id: u16, dup: bool, topic: &str, payload: &str) {
+        let publish = packet::Publish { packet_id: id, dup, ..self.new_publish(topic, payload, 2) };
+        self.send(|version, bytes| packet::Packet::Publish(publish).encode(version, bytes));
+        self.wait_for("PUBREC", |packet| *packet == Packet::Ack(AckKind::Pubrec, id, Reason::Success));
+    }
+
+    /// Sends a PUBREL, and waits for its PUBCOMP.
+    #[track_caller]
+    pub fn end_exchange(&mut self, id: u16) {
+        self.ack(AckKind::Pubrel, id);
+        self.wait_for(
+            "PUBCOMP",
+            |packet| matches!(packet, Packet::Ack(AckKind::Pubcomp, of, _) if *of == id),
+        );
+    }
+
     /// Publishes a retained message with QoS 1.
     #[track_caller]
     pub fn retain(&mut self, topic: &str, payload: &str) {
@@ -280,11 +298,7 @@ impl Client {
             unreachable!("it has waited for an acknowledgement")
         };
         if kind == AckKind::Pubrec && !reason.is_error() {
-            self.ack(AckKind::Pubrel, id);
-            self.wait_for(
-                "PUBCOMP",
-                |packet| matches!(packet, Packet::Ack(AckKind::Pubcomp, of, _) if *of == id),
-            );
+            self.end_exchange(id);
         }
         reason
     }

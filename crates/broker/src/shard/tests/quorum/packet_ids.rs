@@ -1,0 +1,105 @@
+//! QoS 2 exchanges go on while one of two nodes continues alone. Its death repeats no message, and a split hides none.
+
+use super::merging::{are_merged, goes_on_alone};
+use super::*;
+
+/// Two nodes, and an absent subscriber of `t` with QoS 2.
+fn pair() -> Cluster {
+    let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+    absent(&nodes[0], "to", "t", 2);
+    nodes
+}
+
+#[test]
+fn the_death_of_one_of_two_nodes_repeats_no_message_of_a_publisher() {
+    for end in [Node::kill as fn(&Node), Node::cut_power] {
+        for (dead, home) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            let nodes = pair();
+            let (mut publisher, survivor) = (device(&nodes[home], "from"), &nodes[1 - dead]);
+            publisher.begin_exchange(7, false, "t", "1");
+            end(&nodes[dead]);
+            goes_on_alone(survivor);
+            // Each time as if the PUBREC had been lost.
+            resumed(survivor, "from").begin_exchange(7, true, "t", "1");
+            let mut publisher = resumed(survivor, "from");
+            publisher.begin_exchange(7, true, "t", "1");
+            publisher.begin_exchange(8, false, "t", "2");
+            nodes[dead].start();
+            are_merged(&nodes, 2);
+            let mut publisher = resumed(&nodes[dead], "from");
+            [(7, "1"), (8, "2")].iter().for_each(|(id, text)| publisher.begin_exchange(*id, true, "t", text));
+            gets(survivor, &mut resumed(survivor, "to"), 1..=2);
+        }
+    }
+}
+
+#[test]
+fn a_survivor_that_starts_again_still_knows_a_repeated_message() {
+    let nodes = pair();
+    device(&nodes[0], "from").begin_exchange(7, false, "t", "1");
+    nodes[0].kill();
+    goes_on_alone(&nodes[1]);
+    resumed(&nodes[1], "from").close();
+    nodes[1].cut_power();
+    resumed(nodes[1].start(), "from").begin_exchange(7, true, "t", "1");
+    gets(&nodes[1], &mut resumed(&nodes[1], "to"), 1..=1);
+}
+
+#[test]
+fn the_death_of_one_of_two_nodes_repeats_no_message_for_a_subscriber() {
+    for (dead, home) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        let nodes = pair();
+        let (mut subscriber, survivor) = (resumed(&nodes[home], "to"), &nodes[1 - dead]);
+        subscriber.acknowledge_by_hand();
+        let mut publisher = survivor.client("from");
+        ["1", "2"].iter().for_each(|text| publisher.publish("t", text, 2));
+        let [released, held] = [subscriber.message().id, subscriber.message().id];
+        subscriber.ack(AckKind::Pubrec, released);
+        let pubrel = Packet::Ack(AckKind::Pubrel, released, Reason::Success);
+        assert_eq!(subscriber.packet(), pubrel);
+        nodes[dead].cut_power();
+        goes_on_alone(survivor);
+        let mut subscriber = resumed(survivor, "to");
+        assert_eq!(subscriber.packet(), pubrel);
+        let again = subscriber.message();
+        assert_eq!((again.text.as_str(), again.id, again.dup), ("2", held, true));
+        assert_eq!(subscriber.message_within(1_000), None);
+        nodes[dead].start();
+        are_merged(&nodes, 0);
+        assert_eq!(subscriber.message_within(1_000), None);
+    }
+}
+
+#[test]
+fn an_identifier_that_was_released_on_the_other_side_hides_no_new_message() {
+    // The DUP flag is set if the first attempt went to the other side, and was lost.
+    for (dup, topic, text) in [(false, "t", "old"), (true, "t", "new"), (true, "u", "old")] {
+        for first in [0, 1] {
+            let nodes = pair();
+            let mut publisher = device(&nodes[first], "from");
+            publisher.begin_exchange(7, false, "t", "old");
+            nodes.cut(&[0]);
+            nodes.iter().for_each(goes_on_alone);
+            resumed(&nodes[first], "from").end_exchange(7);
+            let other = &nodes[1 - first];
+            let mut subscriber = watcher(other, "#");
+            resumed(other, "from").begin_exchange(7, dup, topic, text);
+            assert_eq!(subscriber.message().text, text);
+        }
+    }
+}
+
+#[test]
+fn a_message_that_is_repeated_after_a_merge_comes_once() {
+    for side in [0, 1] {
+        let nodes = pair();
+        nodes.cut(&[0]);
+        nodes.iter().for_each(goes_on_alone);
+        device(&nodes[1 - side], "other").close();
+        device(&nodes[side], "from").begin_exchange(7, false, "t", "1");
+        nodes.heal();
+        are_merged(&nodes, 1);
+        resumed(&nodes[side], "from").begin_exchange(7, true, "t", "1");
+        gets(&nodes[0], &mut resumed(&nodes[0], "to"), 1..=1);
+    }
+}
