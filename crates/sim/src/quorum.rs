@@ -250,11 +250,7 @@ impl Run<'_> {
     fn take_report(&mut self, report: Report) {
         match report {
             Report::Arrived { attempt, bytes, is_end } => self.device_receives(attempt, &bytes, is_end),
-            Report::Served { host } => {
-                if self.plan.is_pair && self.is_only_voter(host) {
-                    self.history.forks.note_service(host);
-                }
-            }
+            Report::Served { host } => self.note_client(host),
             Report::Closed { attempt, cause } => self.connection_closed(attempt, cause),
             Report::Refused(payload) if payload == check::presence::ONLINE => {}
             Report::Refused(payload) => self.history.message_mut(&payload).was_refused = true,
@@ -265,6 +261,9 @@ impl Run<'_> {
             }
             Report::Group { host, event } => {
                 self.history.count(&event);
+                if matches!(event, consensus::Event::Alone { .. }) && self.has_devices(host) {
+                    self.history.forks.note_service(host);
+                }
                 self.aim_at(host, &event);
             }
             Report::Attempt { host, number, rows } => self.send_to_sink(host, number, rows),

@@ -21,8 +21,7 @@ pub struct ExpectedFailure {
 
 /// These checks are off unless a run names them, as `make sim CHECK=NAME` does. To remove a row switches its check on. A test fails when
 /// a fault of this list is gone. `docs/dev/known-issues.md` describes the faults.
-pub const EXPECTED_FAILURES: [ExpectedFailure; 0] = [
-];
+pub const EXPECTED_FAILURES: [ExpectedFailure; 0] = [];
 
 /// The state of the checks that have any.
 pub(super) struct Checks {

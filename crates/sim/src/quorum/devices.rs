@@ -134,6 +134,17 @@ impl Run<'_> {
         self.devices.iter().all(|device| device.role == Role::Mortal || device.client.is_connected())
     }
 
+    pub(super) fn has_devices(&self, host: usize) -> bool {
+        self.devices.iter().any(|device| device.client.conn.as_ref().is_some_and(|conn| conn.host == host))
+    }
+
+    /// A client is in touch with this host.
+    pub(super) fn note_client(&mut self, host: usize) {
+        if self.plan.is_pair && self.is_only_voter(host) {
+            self.history.forks.note_service(host);
+        }
+    }
+
     /// The topics of the devices that have announced themselves on their present connection.
     pub(super) fn online_topics(&self) -> Vec<String> {
         let online = self.devices.iter().filter(|device| device.is_announced && device.client.is_connected());
@@ -188,6 +199,7 @@ impl Run<'_> {
             self.world.hosts[host].replicated().filter(|_| self.is_member(host)).map(|own| own.settings);
         let Some(settings) = settings else { return };
         self.history.counts.connects += 1;
+        self.note_client(host);
         let role = self.devices[n].role;
         if matches!(role, Role::Mortal | Role::Presence { keeps_id: false }) {
             self.devices[n].client.id = format!("c{n}-{}", self.history.counts.connects);

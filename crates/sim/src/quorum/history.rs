@@ -100,7 +100,8 @@ pub(super) struct Published {
 pub(super) struct Forks {
     /// The end of the last fork, and that of the last one in which both sides have served clients. `u64::MAX` while it lasts.
     ends: [u64; 2],
-    /// The hosts that have served a client during this fork, each as the only voter.
+    /// The hosts that have had a client during this fork, each as the only voter. An answer is not needed: after a crash the node cannot
+    /// know whether it has acknowledged a request that it has committed alone.
     serving: BTreeSet<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! A QoS 2 message reaches a subscriber once. A duplicate is excused only if the two sides of a split have both served clients.
+//! A QoS 2 message reaches a subscriber once. A duplicate is excused only if the two sides of a split have both had clients.
 
 use mqtt::QoS;
 
