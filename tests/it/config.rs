@@ -85,6 +85,11 @@ fn a_duration_has_a_unit() {
 }
 
 #[test]
+fn the_waits_of_a_stop_can_be_zero() {
+    accepted(&["node.stop_will_delay = 0s", "node.stop_wait_health_check = 0s"]);
+}
+
+#[test]
 fn all_wrong_settings_are_reported_at_once() {
     refused(
         &["cluster.autoheal = yes", "cluster.autoclean = 7", "node.bogus = 1"],

@@ -429,8 +429,8 @@ impl Client {
     /// which it gets at once when it returns.
     pub(crate) fn is_overfull(&self) -> bool {
         let QueueLimit { messages, bytes } = self.zone.force_shutdown_policy;
-        let is_above = messages.is_some_and(|max| self.mailbox.len() > max)
-            || bytes.is_some_and(|max| self.mailbox.bytes() > max);
+        let is_above = messages.is_some_and(|max| self.mailbox.len() - self.mailbox.followers().0 > max)
+            || bytes.is_some_and(|max| self.mailbox.bytes() - self.mailbox.followers().1 > max);
         is_above && !self.is_replicated
     }
 

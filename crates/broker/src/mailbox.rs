@@ -10,6 +10,7 @@ use std::collections::{BTreeSet, VecDeque};
 use config::{DefaultPriority, Zone};
 use mqtt::Message;
 use queue::Queue;
+pub(crate) use wills::ANY_CLIENT;
 use wills::Wills;
 
 use crate::frame::Publication;
@@ -96,7 +97,7 @@ struct Ranked {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
     Kept,
-    /// The message is kept; the oldest one was dropped for it.
+    /// This message was dropped: the oldest one, or the new one if too many wait for wills.
     Displaced(Message),
     /// The zone keeps no QoS 0 messages for clients that are not connected.
     Refused(Message),
@@ -105,6 +106,10 @@ pub(crate) enum Pushed {
 impl Mailbox {
     /// Keeps a message. `is_connected`: QoS 0 messages wait too, as the client is only slow.
     pub(crate) fn push(&mut self, queued: QueuedMessage, zone: &Zone, is_connected: bool) -> Pushed {
+        if self.refuses_follower(&queued) {
+            self.count_dropped();
+            return Pushed::Displaced(queued.message);
+        }
         let contents = self.0.get_or_insert_default();
         if queued.options().qos == 0 && !zone.mqueue_store_qos0 && !is_connected {
             contents.dropped += 1;
@@ -113,9 +118,10 @@ impl Mailbox {
         if contents.bytes == 0 {
             contents.allowance = 0;
         }
-        let allowance = contents.allowance;
-        let queue = contents.add(queued, zone);
-        if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max.saturating_add(allowance.into())) {
+        contents.count_in(&queued);
+        let allowance = contents.allowance();
+        let queue = contents.append(queued, zone);
+        if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max.saturating_add(allowance)) {
             return Pushed::Kept;
         }
         let Some(oldest) = queue.pop_front() else { return Pushed::Kept };
@@ -126,7 +132,9 @@ impl Mailbox {
 
     /// Keeps a message that the session had on another node or before a restart. The limits may have been higher then.
     pub(crate) fn push_restored(&mut self, queued: QueuedMessage, zone: &Zone) {
-        self.0.get_or_insert_default().add(queued, zone);
+        let contents = self.0.get_or_insert_default();
+        contents.count_in(&queued);
+        contents.append(queued, zone);
     }
 
     /// Lets the queued messages go before all later ones. With other priorities, newer messages of a topic could overtake them.
@@ -154,7 +162,7 @@ impl Mailbox {
     /// True if a message of that topic would displace none.
     pub(crate) fn has_capacity(&self, topic: &str, zone: &Zone) -> bool {
         let (Some(contents), Some(max)) = (&self.0, zone.max_mqueue_len) else { return true };
-        let max = max.saturating_add(contents.allowance.into());
+        let max = max.saturating_add(contents.allowance());
         if zone.mqueue_priorities.is_empty() {
             return contents.plain.len() < max;
         }
@@ -262,7 +270,7 @@ impl Mailbox {
 
     /// Drops the oldest message of the lowest priority if there are more bytes than `max`, unless it is the only one.
     pub(crate) fn drop_above(&mut self, max: u64) -> Option<Message> {
-        let is_above = self.bytes() as u64 > max && self.len() > 1;
+        let is_above = (self.bytes() - self.followers().1) as u64 > max && self.len() > 1;
         let contents = self.0.as_mut().filter(|_| is_above)?;
         let ranked = contents
             .ranked
@@ -342,10 +350,14 @@ impl Mailbox {
 }
 
 impl Contents {
+    /// Messages by which a queue may exceed its limit.
+    fn allowance(&self) -> usize {
+        usize::from(self.allowance) + self.wills.as_ref().map_or(0, |wills| wills.followers)
+    }
+
     /// Appends a message to the queue of its priority, and returns that queue.
     #[inline(always)]
-    fn add(&mut self, queued: QueuedMessage, zone: &Zone) -> &mut Queue<QueuedMessage> {
-        self.count_in(&queued);
+    fn append(&mut self, queued: QueuedMessage, zone: &Zone) -> &mut Queue<QueuedMessage> {
         let queue = if zone.mqueue_priorities.is_empty() {
             // The client's last zone had priorities: messages that have waited since go first.
             self.end_ranking();

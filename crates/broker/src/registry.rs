@@ -41,8 +41,8 @@ pub struct Registry {
     /// Client ids whose last session has ended on this shard while a node out of reach has an older one, with the claim of that
     /// last session.
     ended: HashMap<Arc<str>, Stamp, FixedState>,
-    /// Client ids whose wills were published while a node is out of reach, with the time of that.
-    wills: HashMap<Arc<str>, Stamp, FixedState>,
+    /// The hashes of the client ids whose wills were published while a node is out of reach, with the time of that.
+    wills: HashMap<u64, Stamp, FixedState>,
     /// The last return of a node.
     reunited: Stamp,
 }
@@ -174,9 +174,10 @@ impl Registry {
     }
 
     /// Notes the publication of a will whose client may be connected to a node out of reach.
-    pub(crate) fn note_will(&mut self, client: &str, now: Stamp) {
-        if self.wills.len() < ENDED_MAX {
-            self.wills.insert(client.into(), now);
+    pub(crate) fn note_will(&mut self, client: &[u8], now: Stamp) {
+        let client = self.hasher.hash_one(client);
+        if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
+            self.wills.insert(client, now);
         }
     }
 
@@ -195,7 +196,7 @@ impl Registry {
 
     /// True if a will of the client was published after this claim.
     pub(crate) fn has_will_since(&self, client: &str, claim: Stamp) -> bool {
-        self.wills.get(client).is_some_and(|published| *published > claim)
+        self.wills.get(&self.hasher.hash_one(client.as_bytes())).is_some_and(|published| *published > claim)
     }
 
     /// Every node can be reached again, and has been told of sessions that have ended.

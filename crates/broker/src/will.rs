@@ -16,7 +16,7 @@ const UNHEARD: u64 = 1 << 45;
 /// The distance by which the end of a connection may be ahead of a clock, as the time of a [`Stamp`]: one day.
 const AHEAD: u64 = 86_400_000 << 16;
 /// Milliseconds for which a process may have lived after it was last heard.
-pub(crate) const UNHEARD_MS: u64 = 1_000;
+const UNHEARD_MS: u64 = 1_000;
 /// The stamp of a will has a writer from this number on, so it wins against another value with its time.
 const WRITER_MIN: u64 = !(u32::MAX as u64);
 
@@ -83,6 +83,11 @@ impl End {
             Epoch(bits) if bits & UNHEARD != 0 => End::Unheard(Epoch(bits ^ UNHEARD)),
             began => End::Open(began),
         }
+    }
+
+    /// The end of a connection of which an entry with this time tells.
+    pub(crate) fn before(unix: u64) -> End {
+        End::Silent(Epoch(unix.saturating_sub(UNHEARD_MS)))
     }
 
     /// The end at which a topic has the value with the stamp `known`. The connection has lived at the time `alive`.

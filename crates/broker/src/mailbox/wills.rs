@@ -9,13 +9,20 @@ use mqtt::Message;
 use super::{Mailbox, QueuedMessage};
 use crate::will::client_hash;
 
+/// Stands for all clients, in a queue whose messages are not known.
+pub(crate) const ANY_CLIENT: u64 = 0;
+/// The messages of QoS 0 that wait for wills in one mailbox, and their bytes.
+const FOLLOWERS_MAX: usize = 65_536;
+const FOLLOWER_BYTES_MAX: usize = 8 << 20;
+
 /// Both maps are by the hash of the client id.
 #[derive(Debug, Default)]
 pub(super) struct Wills {
     /// The wills in the mailbox, and the messages of QoS 0 behind them, each with its options.
     queued: BTreeMap<u64, VecDeque<(Message, u32)>>,
-    /// The number of these with QoS 0. They hold up no other publisher.
+    /// The number and the bytes of these with QoS 0. They hold up no other publisher, and have a limit of their own.
     pub followers: usize,
+    pub follower_bytes: usize,
     /// For a replicated session: the position behind each will in its queue.
     ends: BTreeMap<u64, u64>,
 }
@@ -26,6 +33,7 @@ impl Wills {
         if let Some(all) = self.queued.get_mut(&publisher(&new.message)).filter(|_| new.options().qos == 0) {
             all.push_back((new.message.clone(), new.options));
             self.followers += 1;
+            self.follower_bytes += new.message.as_bytes().len();
         }
     }
 
@@ -36,8 +44,9 @@ impl Wills {
         let is_it = |(message, options): &(Message, u32)| {
             std::ptr::eq(message.as_bytes(), old.message.as_bytes()) && *options == old.options
         };
-        if all.iter().position(is_it).and_then(|at| all.remove(at)).is_some() {
-            self.followers -= usize::from(old.options().qos == 0);
+        if all.iter().position(is_it).and_then(|at| all.remove(at)).is_some() && old.options().qos == 0 {
+            self.followers -= 1;
+            self.follower_bytes -= old.message.as_bytes().len();
         }
         if all.is_empty() {
             self.queued.remove(&client);
@@ -67,7 +76,21 @@ impl Mailbox {
 
     /// The position behind the last will of a client, in the queue of a replicated session.
     pub(crate) fn will_end(&self, client: u64) -> Option<u64> {
-        self.wills()?.ends.get(&client).copied()
+        let ends = &self.wills()?.ends;
+        ends.get(&client).max(ends.get(&ANY_CLIENT)).copied()
+    }
+
+    /// The number and the bytes of the messages that wait for wills. They do not count towards the limits of the zone.
+    pub(crate) fn followers(&self) -> (usize, usize) {
+        self.wills().map_or((0, 0), |wills| (wills.followers, wills.follower_bytes))
+    }
+
+    /// True if a message of QoS 0 would have to wait for a will, and too many do so.
+    pub(super) fn refuses_follower(&self, new: &QueuedMessage) -> bool {
+        let (count, bytes) = self.followers();
+        (count >= FOLLOWERS_MAX || bytes >= FOLLOWER_BYTES_MAX)
+            && new.options().qos == 0
+            && self.has_will_of(publisher(&new.message))
     }
 
     fn wills(&self) -> Option<&Wills> {

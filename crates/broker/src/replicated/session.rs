@@ -216,6 +216,14 @@ impl Session {
         self.will.iter_mut().for_each(|will| end.set_in(&mut will.message.0));
     }
 
+    /// A will is still open if release 0.3 has ended its connection, or a CONNECT has found the old node out of reach.
+    pub fn take_will(&mut self) -> Option<Box<Will>> {
+        if let Presence::Detached { how: Parting::Disconnected, unix, .. } = self.presence {
+            self.end_will(End::before(unix));
+        }
+        self.will.take()
+    }
+
     pub fn ends_at(&self) -> Option<u64> {
         self.presence.ends_at(self.rules)
     }

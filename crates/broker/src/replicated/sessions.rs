@@ -280,7 +280,7 @@ impl Sessions {
                     self.end(slot);
                 }
             }
-            Request::Reset => return self.displace_all(from, None),
+            Request::Reset => return self.displace_all(from, Some(End::before(self.at.unix))),
         }
         self.fan_out.is_none()
     }

@@ -12,6 +12,7 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
+use crate::mailbox::ANY_CLIENT;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::{Answer, Attached, Mode};
 use crate::replicated::outbox::{Attachment, Release, Then, Unopened};
@@ -253,6 +254,11 @@ impl Shard {
         }
         let client = &mut self.clients[slot];
         (client.is_replicated, client.info.created_at) = (true, created_at);
+        // Any message of the backlog may be a will. If it has none of QoS 0, few of them come meanwhile, so they can all wait.
+        if backlog.len > 0 && client.zone.mqueue_store_qos0 {
+            client.mailbox.note_logged_will(ANY_CLIENT, sent..backlog.end);
+            client.mailbox.set_elsewhere(backlog.len as usize, false);
+        }
         let mut is_announced = false;
         for s in &subscriptions {
             let (group, filter) =

@@ -258,7 +258,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
         let keeps_qos0 = client.is_connected() || client.arriving.is_some();
-        let before = client.mailbox.bytes() as u64;
+        let before = (client.mailbox.bytes() - client.mailbox.followers().1) as u64;
         let pushed = client.mailbox.push(queued, &client.zone, keeps_qos0);
         if let Some(max) = client.zone.max_mqueue_bytes
             && client.mailbox.bytes() as u64 > max.min(CLEAN_BYTES_MAX)

@@ -133,6 +133,11 @@ impl Shard {
             if cause == Cause::Kicked {
                 client.expiry = 0;
             }
+            // The Raft log may have counted the connection as lost long before.
+            if cause == Cause::NoQuorum || !self.outbox.is_ready() {
+                self.retain_will_now(slot, now, fx);
+            }
+            let client = &self.clients[slot];
             // The Raft log does not know the cause, so it reports only sessions that have outlived their connections.
             if client.expiry == 0 {
                 self.report_session(slot, end, fx);

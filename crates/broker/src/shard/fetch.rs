@@ -241,10 +241,13 @@ impl Shard {
 
     /// Keeps a message of QoS 0 that has passed by the Raft log.
     pub(super) fn hold_live(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        let (queued, bytes) =
-            (QueuedMessage { publication: LIVE, ..queued }, self.clients[slot].mailbox.bytes());
+        let (queued, client) = (QueuedMessage { publication: LIVE, ..queued }, &mut self.clients[slot]);
+        // It must not displace an acknowledged message.
+        client.mailbox.allow_inherited();
+        let fits = client.mailbox.bytes() < RANKED_BYTES + LATE_BYTES_MAX
+            && client.mailbox.has_capacity(queued.message.view().topic, &client.zone);
         match self.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
-            None if bytes < RANKED_BYTES + LATE_BYTES_MAX => self.enqueue(slot, queued, fx),
+            None if fits => self.enqueue(slot, queued, fx),
             Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
                 feed.late_bytes += late_bytes(&queued);
                 feed.late.push_back((feed.late_until, queued));

@@ -603,7 +603,6 @@ impl Shard {
         }
         for slot in self.clients.slots() {
             if self.outbox.attachment(slot).is_some() && !kept.contains(&slot) {
-                self.retain_will_now(slot, now, fx);
                 self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
             }
         }

@@ -161,7 +161,10 @@ impl Shard {
         self.end_will(slot, fx);
         let Some(will) = self.will_for_log(slot, now, fx) else { return };
         let message = MessageRef { created: fx.epoch(), ..will.message.0.view() };
-        if message.retain && will.delay == 0 && !self.is_delayed(message.topic) {
+        // A value of another node may be that of the client's next connection.
+        let is_own = |known: Stamp| known.node == self.outbox.wills.started.node;
+        let is_last = message.retain && fx.retained_stamp(message.topic).is_some_and(is_own);
+        if is_last && will.delay == 0 && !self.is_delayed(message.topic) {
             let stamp = self.will_stamp(&message, End::of(&will.message.0), fx);
             self.retain(&message, stamp, &mut Default::default(), fx);
         }
@@ -251,7 +254,7 @@ impl Shard {
         let (message, staged) =
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
         if self.registry.is_cut() {
-            self.registry.note_will(client, fx.stamp());
+            self.registry.note_will(client.as_bytes(), fx.stamp());
         }
         self.source.will_of = owner;
         self.publish_own(&message, Some(End::of(&will.message)), fx);
@@ -279,7 +282,7 @@ impl Shard {
         let message = whole.view();
         // A peer that this process has never reached does not count as cut off.
         if self.registry.is_cut() || matches!(end, End::Unheard(_)) {
-            self.registry.note_will(&String::from_utf8_lossy(message.publisher), fx.stamp());
+            self.registry.note_will(message.publisher, fx.stamp());
         }
         self.outbox.wills.published.insert(message.publisher, now);
         if self.is_delayed(message.topic) {

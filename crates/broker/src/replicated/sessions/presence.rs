@@ -1,14 +1,12 @@
 //! Sessions begin, get and lose connections, and end.
 
 use consensus::NodeKey;
-use mqtt::Epoch;
 
 use super::Sessions;
 use crate::replicated::notice::{Answer, Attached, Counted, Notice};
 use crate::replicated::pace::Pace;
 use crate::replicated::request::{Attach, Handle, Terms};
 use crate::replicated::session::{Parting, Presence, Session};
-use crate::will::{End, UNHEARD_MS};
 use crate::{Cause, SessionChange};
 
 /// No entry has more.
@@ -97,8 +95,6 @@ impl Sessions {
     /// Makes a session ready for a new connection, which has a `shard` if it is on this node. Returns false if the session has ended.
     fn vacate(&mut self, slot: u32, cause: Cause, shard: Option<u16>) -> bool {
         if self.table[slot].is_attached() {
-            // Its node has not answered, or it would have ended the connection.
-            self.table[slot].end_will(End::Silent(Epoch(self.at.unix.saturating_sub(UNHEARD_MS))));
             self.displace(slot, cause, Parting::Disconnected);
         } else {
             self.expire_session(slot);
@@ -169,15 +165,15 @@ impl Sessions {
     }
 
     fn fire_will(&mut self, slot: u32) {
-        if let Some(will) = self.update(slot, |session| session.will.take()) {
+        if let Some(will) = self.update(slot, Session::take_will) {
             self.publish_will(&will.message.0, self.table[slot].node, self.will_owner(&self.table[slot]));
         }
     }
 
     pub(super) fn end(&mut self, slot: u32) {
-        let session = self.remove(slot);
+        let mut session = self.remove(slot);
         self.count(session.node, Counted::Terminated);
-        if let Some(will) = &session.will {
+        if let Some(will) = session.take_will() {
             self.publish_will(&will.message.0, session.node, self.will_owner(&session));
         }
         self.give_back(&session);

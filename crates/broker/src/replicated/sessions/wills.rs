@@ -14,7 +14,7 @@ use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
 use crate::replicated::request::{Body, Extension, Will, WillRequest};
-use crate::replicated::session::Parting;
+use crate::replicated::session::{Parting, Session};
 use crate::will::End;
 
 /// Milliseconds for which the clients of a lost node can connect again, and the node can return.
@@ -174,14 +174,18 @@ impl Sessions {
                 let has_left =
                     |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
                 let slot = self.table.find(id).filter(has_left);
-                if let Some(will) = slot.and_then(|slot| self.update(slot, |session| session.will.take())) {
+                if let Some(will) = slot.and_then(|slot| self.update(slot, Session::take_will)) {
                     self.start_will(from, id, *will);
                 }
             }
             WillRequest::Start { .. } | WillRequest::Lost { .. } if self.counters.rules < RULES_3 => {}
             WillRequest::Start { id, stamp, will } => {
                 self.work.has_new_rules = true;
-                if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp) {
+                let has_returned =
+                    |slot: u32| self.table[slot].is_attached() && self.table[slot].node != from;
+                if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp)
+                    && !self.table.find(id).is_some_and(has_returned)
+                {
                     self.start_will(from, id, will);
                 }
             }

@@ -47,6 +47,13 @@ impl Queue {
         self.has_will_of(publisher) || self.deliveries.iter().any(|(_, it)| it.qos == 0 && !it.is_ordered)
     }
 
+    /// Messages of QoS 0 that wait for a will do not count.
+    fn limit(&self, rules: &Rules) -> usize {
+        rules.queue_max
+            + self.allowance
+            + self.deliveries.iter().filter(|(_, it)| it.qos == 0 && it.is_ordered).count()
+    }
+
     fn has_will_of(&self, publisher: &str) -> bool {
         self.deliveries.iter().any(|(_, it)| it.is_ordered && it.message.publisher == publisher)
     }
@@ -61,7 +68,7 @@ impl Queue {
     pub(super) fn has_capacity(&self, topic: &str, rules: &Rules) -> bool {
         let rank = Rank::of(topic, rules);
         rules.queue_max == 0
-            || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < rules.queue_max + self.allowance
+            || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < self.limit(rules)
     }
 
     /// Adds a message. If there is no capacity, the oldest one of the same priority is dropped.
@@ -72,9 +79,7 @@ impl Queue {
         let rank = Rank::of(&delivery.message.topic, rules);
         self.add(rank, delivery);
         let same = |(of, _): &(Rank, Delivery)| *of == rank;
-        if rules.queue_max > 0
-            && self.deliveries.iter().filter(|l| same(l)).count() > rules.queue_max + self.allowance
-        {
+        if rules.queue_max > 0 && self.deliveries.iter().filter(|l| same(l)).count() > self.limit(rules) {
             let oldest = self.deliveries.iter().position(same).expect("the new message has this priority");
             self.deliveries.remove(oldest);
         }

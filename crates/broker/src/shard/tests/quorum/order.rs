@@ -126,3 +126,35 @@ fn a_will_behind_a_full_window_holds_up_only_its_own_client() {
         assert_eq!(all[queued + 1..], ["death", "birth", "data"], "{subscriber_expiry} {device_expiry}");
     }
 }
+
+#[test]
+fn messages_that_wait_for_a_will_displace_no_acknowledged_ones() {
+    for expiry in [0, 600] {
+        let nodes = quorum_with(1, |config| config.zone.max_mqueue_len = Some(100));
+        let (mut subscriber, mut other) = (dashboard(&nodes[0], "s", expiry), nodes[0].client("other"));
+        let connect = || nodes[0].connect("device").will("t/death", "81").open();
+        (1..=80).for_each(|number| other.publish("t/a", &number.to_string(), 1));
+        drop(connect());
+        nodes.wait(10_000);
+        let mut device = connect();
+        (82..=400).for_each(|number| device.publish("t/data", &number.to_string(), 0));
+        other.publish("t/a", "401", 1);
+        assert_eq!(subscriber.texts(401), numbers(1..=401), "expiry {expiry}");
+    }
+}
+
+#[test]
+fn a_will_in_the_queue_of_a_returning_subscriber_comes_before_the_next_connection() {
+    for is_in_memory in [false, true] {
+        let nodes = Cluster::with(1, |config| is_in_memory.then(|| config.in_memory()).unwrap_or_default());
+        absent(&nodes[0], "s", "t/#", 1);
+        let (mut other, connect) =
+            (nodes[0].client("other"), || nodes[0].connect("device").will("t/a", "301").open());
+        (1..=300).for_each(|number| other.publish("t/b", &number.to_string(), 1));
+        drop(connect());
+        nodes.wait(10_000);
+        let (mut subscriber, mut device) = (resumed(&nodes[0], "s"), connect());
+        device.publish("t/a", "302", 0);
+        assert_eq!(subscriber.texts(302), numbers(1..=302), "memory: {is_in_memory}");
+    }
+}

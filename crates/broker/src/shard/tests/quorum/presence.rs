@@ -166,6 +166,22 @@ fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
 }
 
 #[test]
+fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
+    for (expiry, is_noticed) in [(0, false), (0, true), (600, false), (600, true)] {
+        let nodes = Cluster::new(3);
+        let mut device = online(&nodes[2], "device", expiry);
+        nodes.wait(1_000);
+        nodes.cut(&[2]);
+        nodes.wait(SETTLE_MS);
+        device.retain("state", "online");
+        let _silent = (!is_noticed).then_some(device);
+        nodes.wait(1_000);
+        nodes.heal();
+        all_show(&nodes, "offline", &format!("expiry {expiry}, noticed: {is_noticed}"));
+    }
+}
+
+#[test]
 fn a_device_that_changes_sides_in_a_split_is_online_afterwards() {
     for (count, is_noticed) in [(2, false), (2, true), (3, false), (3, true)] {
         let (nodes, story) = (Cluster::new(count), format!("{count} nodes, noticed: {is_noticed}"));
