@@ -28,10 +28,12 @@ use super::unreleased::Fingerprint;
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
+use crate::mailbox::Mailbox;
 use crate::routes::Table;
 use crate::shrink::Shrink;
 use crate::slots::Slots;
 use crate::subscription::Target;
+use crate::will::client_hash;
 
 /// Unconfirmed bytes above which clients that wait are not read, and messages of QoS 0 are dropped.
 const BYTES_MANY: usize = 8 << 20;
@@ -295,6 +297,18 @@ impl Outbox {
         let feed = &mut self.attachments.get_mut(slot as usize)?.feed;
         self.fetches.feeds += usize::from(feed.is_none());
         Some(feed.get_or_insert_default())
+    }
+
+    /// True if a message of QoS 0 for a client has to wait for earlier ones, or for a will of its publisher.
+    #[cold]
+    pub fn holds_qos0(&mut self, slot: u32, mailbox: &Mailbox, publisher: &[u8]) -> bool {
+        let client = client_hash(publisher);
+        let Some(&mut Attachment { sent, .. }) = self.attachment(slot) else {
+            return mailbox.has_qos0() || mailbox.has_will_of(client);
+        };
+        let Some(end) = mailbox.will_end(client).filter(|end| sent < *end) else { return mailbox.has_qos0() };
+        self.hold_live_until(slot, end);
+        true
     }
 
     /// Lets live messages wait until the mailbox has those of the Raft log before a position.

@@ -6,7 +6,6 @@ use std::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use mqtt::{Epoch, MessageRef, Now};
 
-use super::outbox::Outbox;
 use crate::will::client_hash;
 
 /// Milliseconds after which every node has applied a request, unless it is in trouble.
@@ -18,12 +17,21 @@ pub(crate) struct Trail {
     /// A Bloom filter of their topics.
     topics: u64,
     /// The batch of the last message, and the times of the last ones with QoS 1 or 2 and with QoS 0.
-    batch: u64,
+    pub batch: u64,
     acknowledged_at: u64,
     ordered_at: u64,
     /// The last message has ended the trail. The next one has to wait until all nodes have applied it.
     pub has_ended: bool,
     pub is_last_ordered: bool,
+}
+
+/// The state of the Raft log at the next message.
+#[derive(Clone, Copy)]
+pub(crate) struct Log {
+    /// It has confirmed [`Trail::batch`].
+    pub has_trail: bool,
+    pub is_ready: bool,
+    pub next_batch: u64,
 }
 
 impl Trail {
@@ -52,14 +60,13 @@ impl Trail {
     }
 
     /// Returns true if a message of QoS 0 could overtake. Such messages prolong the trail, so a steady stream has to be ended.
-    pub fn follows(&mut self, epoch: Epoch, outbox: &Outbox) -> bool {
+    pub fn follows(&mut self, epoch: Epoch, log: Log) -> bool {
         let is_recent = |at: u64| epoch.0.abs_diff(at) < LAG_MS;
-        let is_unconfirmed = !outbox.is_confirmed(self.batch.min(outbox.latest_batch()));
-        let follows = is_unconfirmed || is_recent(self.acknowledged_at) || is_recent(self.ordered_at);
-        if !follows || (!is_recent(self.acknowledged_at) && outbox.is_ready()) {
+        let follows = !log.has_trail || is_recent(self.acknowledged_at) || is_recent(self.ordered_at);
+        if !follows || (!is_recent(self.acknowledged_at) && log.is_ready) {
             *self = Trail { has_ended: follows, ..Trail::default() };
         } else {
-            (self.batch, self.ordered_at) = (outbox.next_batch(), epoch.0);
+            (self.batch, self.ordered_at) = (log.next_batch, epoch.0);
         }
         follows
     }

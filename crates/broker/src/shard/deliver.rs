@@ -6,7 +6,6 @@ use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
-use super::order::holds_qos0;
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::Effects;
@@ -171,7 +170,7 @@ impl Shard {
             }
             let is_next = match options.qos {
                 0 if !client.mailbox.may_hold_qos0() => true,
-                0 => !holds_qos0(&client.mailbox, &mut self.outbox, slot, message),
+                0 => !self.outbox.holds_qos0(slot, &client.mailbox, message.publisher),
                 _ => client.mailbox.is_empty(),
             };
             if is_next && !is_slow && (options.qos == 0 || session.has_capacity()) {

@@ -7,11 +7,9 @@ use mqtt::{MessageRef, Now, QoS};
 use super::Shard;
 use crate::client::State;
 use crate::effects::Effects;
-use crate::mailbox::Mailbox;
-use crate::replicated::outbox::{Attachment, Outbox, Release, Then, Wait};
+use crate::replicated::outbox::{Release, Then, Wait};
 use crate::replicated::request::{Address, Extension};
-use crate::replicated::trail::{LAG_MS, Trail};
-use crate::will::client_hash;
+use crate::replicated::trail::{LAG_MS, Log, Trail};
 
 impl Shard {
     /// Takes a message of a client that replicated sessions subscribe to. Returns true if it has QoS 0 and has to go through the Raft log.
@@ -21,8 +19,12 @@ impl Shard {
             trail.note(message, self.outbox.next_batch());
             return false;
         }
-        trail.may_have(message.topic)
-            && trail.follows(message.created, &self.outbox)
+        if !trail.may_have(message.topic) {
+            return false;
+        }
+        let (outbox, next_batch) = (&self.outbox, self.outbox.next_batch());
+        let has_trail = outbox.is_confirmed(trail.batch.min(outbox.latest_batch()));
+        trail.follows(message.created, Log { has_trail, is_ready: outbox.is_ready(), next_batch })
             && self.may_order(message)
     }
 
@@ -94,21 +96,4 @@ impl Shard {
             self.clients[to.slot].mailbox.note_logged_will(client, own.sent..end);
         }
     }
-}
-
-/// True if a message of QoS 0 has to wait for earlier ones, or for a will of its publisher.
-#[cold]
-pub(super) fn holds_qos0(
-    mailbox: &Mailbox,
-    outbox: &mut Outbox,
-    slot: u32,
-    message: &MessageRef<'_>,
-) -> bool {
-    let client = client_hash(message.publisher);
-    let Some(&mut Attachment { sent, .. }) = outbox.attachment(slot) else {
-        return mailbox.has_qos0() || mailbox.has_will_of(client);
-    };
-    let Some(end) = mailbox.will_end(client).filter(|end| sent < *end) else { return mailbox.has_qos0() };
-    outbox.hold_live_until(slot, end);
-    true
 }
