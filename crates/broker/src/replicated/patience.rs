@@ -29,6 +29,10 @@ impl Patience {
         (self.outlook, self.changed_at) = (outlook, now);
     }
 
+    pub fn is_alone(&self) -> bool {
+        self.outlook == Outlook::Alone
+    }
+
     /// True if a request may wait beyond its [`short_wait_ms`], which no operator has set.
     pub fn extends(&self, since: Now, now: Now) -> bool {
         match self.outlook {

@@ -194,10 +194,12 @@ impl Shard {
     }
 
     /// True if this node has been in touch with the others since a CONNECT came. The claim of a newer one would have ended it.
+    /// A node that is alone has lost the connections of the other one, so its own CONNECT is the only one.
     pub(super) fn is_still_newest(&self, slot: u32, since: Now, now: Now) -> bool {
         let may_wait = self.may_wait(self.clients[slot].zone.session_quorum_wait, since, now);
         let is_steady = self.outbox.mode == Mode::Ready && self.outbox.disturbed_at < since;
-        is_steady && self.settings.registry && !self.registry.is_cut() && may_wait
+        let is_in_touch = is_steady && self.settings.registry && !self.registry.is_cut();
+        may_wait && (is_in_touch || self.outbox.patience.is_alone())
     }
 
     /// Returns whether the session existed before.

@@ -12,6 +12,8 @@ pub enum Outlook {
     Reachable,
     /// This node is about to go on without the other one of two.
     GoingAlone,
+    /// It does so, and its log has no later proposal of the other node.
+    Alone,
 }
 
 impl<M: Machine, T> Group<M, T> {
@@ -20,6 +22,8 @@ impl<M: Machine, T> Group<M, T> {
             Outlook::NoQuorum
         } else if self.countdown.is_some() && !self.is_stuck(now) {
             Outlook::GoingAlone
+        } else if self.is_alone() && !self.is_superseded(now) {
+            Outlook::Alone
         } else if self.is_superseded(now) || self.heir_since.is_some() || self.reaches_quorum(now) {
             Outlook::Reachable
         } else {

@@ -94,6 +94,17 @@ fn a_node_that_restarts_at_once_keeps_its_vote_and_its_copy() {
 }
 
 #[test]
+fn a_client_whose_connect_has_died_with_the_leader_is_not_refused_by_the_survivor() {
+    let nodes = Cluster::new(2);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[0].hold_syncs();
+    let _first = nodes[0].connect("device").expiry(600).send();
+    nodes.wait(200);
+    nodes[0].kill();
+    resumed(&nodes[1], "device");
+}
+
+#[test]
 fn the_silence_of_the_other_node_is_a_pause_below_six_seconds() {
     for silent in [0, 1] {
         let nodes = Cluster::new(2);
