@@ -57,12 +57,13 @@ judge "it is killed" 3000
 restart
 judge "it starts again" 1500
 
-$NET port s2 down
+frozen=$(pid s2)
+kill -STOP "$frozen"
 judge "it goes silent" 6000
-kill9 s2
-$NET port s2 up
+kill -KILL "$frozen"
+until_ok 30 gone "$frozen"
 restart
-judge "its host returns" 1500
+judge "it starts after its silence" 1500
 
 $NET partition s1 s2
 judge "the network splits" 6000
