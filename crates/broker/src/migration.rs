@@ -211,7 +211,11 @@ pub(crate) enum HandoffMessage<'a> {
     /// The client has connected with this claim while its will was in transit.
     WillCancelled(Stamp),
     /// A will of the client was published behind a split, while it had the connection with this claim.
-    WillPublished(Stamp),
+    WillPublished {
+        claim: Stamp,
+        /// Only the loss of the receiver was the cause.
+        is_presumed: bool,
+    },
 }
 
 /// The facts about a session that a CONNECT brings in other handoffs. The timers are relative, as the clocks of two nodes may differ.
@@ -289,9 +293,9 @@ impl HandoffMessage<'_> {
                 out.push(WILL_CANCELLED);
                 out.extend_from_slice(&stamp.encode());
             }
-            HandoffMessage::WillPublished(stamp) => {
-                out.push(WILL_PUBLISHED);
-                out.extend_from_slice(&stamp.encode());
+            HandoffMessage::WillPublished { claim, is_presumed } => {
+                out.extend_from_slice(&[WILL_PUBLISHED, u8::from(*is_presumed)]);
+                out.extend_from_slice(&claim.encode());
             }
             HandoffMessage::Late(messages) => {
                 out.push(LATE);
@@ -334,7 +338,10 @@ impl HandoffMessage<'_> {
             WILL => HandoffMessage::Will { due_in_ms: reader.u64()?, header: reader.bytes()? },
             WILL_ANSWER => HandoffMessage::WillAnswer { is_taken: reader.byte()? != 0 },
             WILL_CANCELLED => HandoffMessage::WillCancelled(Stamp::decode(reader.take(16)?)?),
-            WILL_PUBLISHED => HandoffMessage::WillPublished(Stamp::decode(reader.take(16)?)?),
+            WILL_PUBLISHED => HandoffMessage::WillPublished {
+                is_presumed: reader.byte()? != 0,
+                claim: Stamp::decode(reader.take(16)?)?,
+            },
             _ => return None,
         };
         Some((client, request, message))
@@ -477,7 +484,7 @@ mod tests {
             HandoffMessage::Will { due_in_ms: 5, header: &[6] },
             HandoffMessage::WillAnswer { is_taken: true },
             HandoffMessage::WillCancelled(stamp),
-            HandoffMessage::WillPublished(stamp),
+            HandoffMessage::WillPublished { claim: stamp, is_presumed: true },
         ] {
             let bytes = message.encode("client", 77);
             let (client, request, back) = HandoffMessage::decode(&bytes).unwrap();

@@ -41,8 +41,9 @@ pub struct Registry {
     /// Client ids whose last session has ended on this shard while a node out of reach has an older one, with the claim of that
     /// last session.
     ended: HashMap<Arc<str>, Stamp, FixedState>,
-    /// The hashes of the client ids whose wills were published while a node is out of reach, with the time of that.
-    wills: HashMap<u64, Stamp, FixedState>,
+    /// The hashes of the client ids whose wills were published while a node is out of reach, with the time of that, and
+    /// whether only the loss of its node was the cause.
+    wills: HashMap<u64, (Stamp, bool), FixedState>,
     /// The last return of a node.
     reunited: Stamp,
 }
@@ -174,10 +175,10 @@ impl Registry {
     }
 
     /// Notes the publication of a will whose client may be connected to a node out of reach.
-    pub(crate) fn note_will(&mut self, client: &[u8], now: Stamp) {
+    pub(crate) fn note_will(&mut self, client: &[u8], now: Stamp, is_presumed: bool) {
         let client = self.hasher.hash_one(client);
         if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
-            self.wills.insert(client, now);
+            self.wills.insert(client, (now, is_presumed));
         }
     }
 
@@ -194,9 +195,10 @@ impl Registry {
         claim < self.reunited
     }
 
-    /// True if a will of the client was published after this claim.
-    pub(crate) fn has_will_since(&self, client: &str, claim: Stamp) -> bool {
-        self.wills.get(&self.hasher.hash_one(client.as_bytes())).is_some_and(|published| *published > claim)
+    /// If a will of the client was published after this claim: whether only the loss of its node was the cause.
+    pub(crate) fn will_since(&self, client: &str, claim: Stamp) -> Option<bool> {
+        let (published, is_presumed) = self.wills.get(&self.hasher.hash_one(client.as_bytes()))?;
+        (*published > claim).then_some(*is_presumed)
     }
 
     /// Every node can be reached again, and has been told of sessions that have ended.

@@ -39,9 +39,10 @@ impl Cursor {
         let step = |last: &mut u64, next: u64| next.wrapping_sub(std::mem::replace(last, next)) as i64;
         let of_message =
             |s: Stored| STORED | s.qos | s.expiry.map_or(0, |_| EXPIRY) | s.retained.map_or(0, |_| RETAINED);
-        let flags = item.stored.map_or(0, of_message) | if item.group == 0 { 0 } else { GROUP };
+        let has_group = item.group | item.affinity != 0;
+        let flags = item.stored.map_or(0, of_message) | if has_group { GROUP } else { 0 };
         codec::put(out, &(flags, step(&mut self.position, item.position), item.options));
-        if item.group != 0 {
+        if has_group {
             codec::put(out, &(item.group, item.affinity));
         }
         if let Some(Stored { blob, created, expiry, retained, .. }) = item.stored {

@@ -6,16 +6,17 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
-use consensus::{Blob, Contents, Draft, Fork, NodeKey};
+use consensus::{Blob, Contents, Draft, Fork, NodeKey, Position};
 
 use super::backlog::{Backlog, BlockPool};
-use super::item::Item;
+use super::item::{Item, PRESUMED_WILL};
 use super::queue::{Queue, packet_id};
 use super::request::{Adopted, Checked, Extension, Past, Recipient, Request, Terms};
 use super::session::{Parting, Presence, Session};
 use super::sessions::Sessions;
 use super::walk::Walk;
 use crate::groups::tag_of;
+use crate::will::End;
 
 /// Bytes from which a proposal takes no further message.
 const PROPOSAL_BYTES: usize = 256 << 10;
@@ -100,7 +101,7 @@ impl Sessions {
                 let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
                 let groups = filters.map(|s| (tag_of(&s.filter), s.filter.clone())).collect();
                 let mut requests = Vec::new();
-                put_session(&mut requests, session, fork, self.at.time);
+                put_session(&mut requests, session, fork, self.at);
                 let source = Source { client: Arc::from(&*session.id), groups, items };
                 remainder.sessions.push(LeftSession { source, requests: requests.into(), is_needed, usage });
             }
@@ -116,7 +117,7 @@ impl Sessions {
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
         for (_, session) in self.table.iter().filter(|(_, session)| was_used(session, fork)) {
-            put_session(next_proposal(&mut proposals), session, fork, self.at.time);
+            put_session(next_proposal(&mut proposals), session, fork, self.at);
         }
         proposals.into()
     }
@@ -134,9 +135,13 @@ impl Remainder {
             // The other history has let the session expire while this one has served its client. Its earlier messages are gone there too.
             let has_ended_there = usage.is_some_and(|Usage { created_at, only_on }| {
                 only_on.is_none_or(|node| Some(node) == own)
-                    && other.is_none_or(|other| other.created_at != created_at)
+                    && other.is_none_or(|other| other.created_at != created_at && !other.has_clean_start())
             });
             let fork = if has_ended_there { Fork::default() } else { self.fork };
+            // The other node knows which of its clients have died. These wills would follow the first messages of those that live.
+            if self.fork.index > 0 {
+                source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
+            }
             source.items = lacking(source.items, other.map(|session| session.queue()).as_deref(), fork);
             source.items.share_all(&mut pool);
             if source.items.len > 0 || is_needed {
@@ -196,11 +201,12 @@ fn lacking(mut own: Backlog, other: Option<&Queue>, fork: Fork) -> Backlog {
     own
 }
 
-/// `time` is that of the last entry. The history may have lasted longer, which makes the session end later than it has to.
-fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork, time: u64) {
+/// `at` is the last entry. The history may have lasted longer, which makes the session end later than it has to.
+fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork, at: Position) {
     let terms = Terms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
     // The other side knows the will of an earlier connection.
-    let will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
+    let mut will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
+    will.iter_mut().for_each(|will| End::before(at.unix).set_in(&mut will.message.0));
     // The client may hold these identifiers. It would take a later message with one of them for a repetition.
     let queue = session.queue();
     let held = queue.window.iter().filter(|item| item.qos() == 2);
@@ -209,7 +215,7 @@ fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork, time: u64) {
     let (is_disconnected, absent_ms) = match session.presence {
         Presence::Attached { .. } | Presence::Detached { how: Parting::Prepared, .. } => (false, 0),
         Presence::Detached { how, time: since, .. } => {
-            (how == Parting::Disconnected, time.saturating_sub(since))
+            (how == Parting::Disconnected, at.time.saturating_sub(since))
         }
     };
     let past = Past {

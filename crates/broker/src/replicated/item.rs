@@ -22,6 +22,9 @@ pub(crate) struct Item {
     pub affinity: u32,
 }
 
+/// In place of the affinity of a plain item: it is the will of a connection on the other one of two nodes, which may be alive.
+pub(crate) const PRESUMED_WILL: u32 = 1;
+
 /// Names a record of a buffer. After a change of history another one may have its position, but not its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Mark {

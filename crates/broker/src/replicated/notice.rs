@@ -91,6 +91,8 @@ pub(crate) struct LoggedWill {
     pub end: End,
     /// Of its connection.
     pub node: NodeKey,
+    /// That node is lost, so the connection may still exist.
+    pub is_presumed: bool,
     pub is_in_charge: bool,
     /// For the observers of that shard.
     pub owner: Option<OwnedProfile>,

@@ -158,6 +158,11 @@ impl Session {
             + self.will.as_ref().map_or(0, |will| will.message.0.as_bytes().len())) as u64
     }
 
+    /// True if its last connection has discarded any earlier session.
+    pub fn has_clean_start(&self) -> bool {
+        codec::take::<Facts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
+    }
+
     pub fn is_prepared(&self) -> bool {
         matches!(self.presence, Presence::Detached { how: Parting::Prepared, .. })
     }

@@ -192,10 +192,13 @@ impl Shard {
             }
             (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.answered(client, from, is_taken),
             (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
-            (HandoffMessage::WillPublished(claim), Some(slot)) if self.clients[slot].stamp == claim => {
-                self.will_was_published(slot, now, fx)
+            (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
+                // The Raft log ends a replicated connection that it has lost, so that its client reconnects only once.
+                let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated);
+                if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
+                    self.will_was_published(slot, now, fx);
+                }
             }
-            (HandoffMessage::WillPublished(_), _) => {}
             (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
         }
     }

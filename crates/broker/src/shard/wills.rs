@@ -117,8 +117,8 @@ impl Shard {
         if !self.registry.is_from_split(claim) {
             return;
         }
-        if self.registry.has_will_since(client, claim) {
-            HandoffMessage::WillPublished(claim).send(peer, client, fx);
+        if let Some(is_presumed) = self.registry.will_since(client, claim) {
+            HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // The will of an older connection would come after the messages of that one.
         let old = self.clients.find(client).map(|slot| &mut self.clients[slot]);
@@ -254,7 +254,7 @@ impl Shard {
         let (message, staged) =
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
         if self.registry.is_cut() {
-            self.registry.note_will(client.as_bytes(), fx.stamp());
+            self.registry.note_will(client.as_bytes(), fx.stamp(), false);
         }
         self.source.will_of = owner;
         self.publish_own(&message, Some(End::of(&will.message)), fx);
@@ -278,11 +278,11 @@ impl Shard {
 
     /// The Raft log has queued the will for replicated sessions, and for the shared groups that have any.
     pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
-        let LoggedWill { message: whole, end, node, is_in_charge, .. } = will;
+        let LoggedWill { message: whole, end, node, is_presumed, is_in_charge, .. } = will;
         let message = whole.view();
         // A peer that this process has never reached does not count as cut off.
         if self.registry.is_cut() || matches!(end, End::Unheard(_)) {
-            self.registry.note_will(message.publisher, fx.stamp());
+            self.registry.note_will(message.publisher, fx.stamp(), is_presumed);
         }
         self.outbox.wills.published.insert(message.publisher, now);
         if self.is_delayed(message.topic) {

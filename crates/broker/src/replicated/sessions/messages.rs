@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::{DueWill, FanOut, Sessions};
 use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
-use crate::replicated::item::{Arrival, Item, Stored};
+use crate::replicated::item::{Arrival, Item, PRESUMED_WILL, Stored};
 use crate::replicated::notice::{LoggedWill, Notice};
 use crate::replicated::queue::Queue;
 use crate::replicated::request::{Checked, Publisher};
@@ -38,6 +38,8 @@ struct Publication<'a> {
     seen: u64,
     /// See [`frame::Head::is_ordered`].
     is_ordered: bool,
+    /// Of its items.
+    affinity: u32,
 }
 
 impl Sessions {
@@ -75,8 +77,10 @@ impl Sessions {
             let earlier = self.fan_out.take();
             let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
             self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
-            self.fan_out =
-                self.queue_plain(Publication { messages: &messages, view, seen, is_ordered }, earlier);
+            self.fan_out = self.queue_plain(
+                Publication { messages: &messages, view, seen, is_ordered, affinity: 0 },
+                earlier,
+            );
             if self.fan_out.is_some() {
                 return;
             }
@@ -164,8 +168,10 @@ impl Sessions {
         let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
         let arrival = [Arrival::new(*address, message.as_bytes(), &encoded)];
         let view = encoded.message();
-        let publication =
-            Publication { messages: &arrival, view, seen: u64::MAX, is_ordered: view.qos > QoS::AtMostOnce };
+        let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
+        let affinity = if is_presumed && self.counters.forked_until == u64::MAX { PRESUMED_WILL } else { 0 };
+        let is_ordered = view.qos > QoS::AtMostOnce;
+        let publication = Publication { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
         *fan_out = self.queue_plain(publication, fan_out.take());
         if fan_out.is_some() {
             return;
@@ -187,6 +193,7 @@ impl Sessions {
                 message: message.clone(),
                 end: *end,
                 node: *node,
+                is_presumed,
                 is_in_charge,
                 owner: owner.take(),
             };
@@ -250,7 +257,7 @@ impl Sessions {
     fn queue(
         &mut self,
         target: Target,
-        Publication { messages, view, seen, is_ordered }: Publication<'_>,
+        Publication { messages, view, seen, is_ordered, affinity }: Publication<'_>,
         targets: usize,
     ) {
         let session = &self.table[target.session()];
@@ -265,7 +272,7 @@ impl Sessions {
             Presence::Detached { how, index, .. } => index <= seen || (is_logged && how != Parting::Prepared),
         };
         if is_wanted {
-            let like = Item { options: options.pack(), ..Item::default() };
+            let like = Item { options: options.pack(), affinity, ..Item::default() };
             self.change_queue(target.session(), |editor| {
                 messages.iter().for_each(|one| editor.publish(one, like));
                 if targets >= SHARING_TARGETS_MIN {

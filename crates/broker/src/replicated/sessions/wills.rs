@@ -19,7 +19,7 @@ use crate::will::End;
 
 /// Milliseconds for which the clients of a lost node can connect again, and the node can return.
 const GRACE_MS: u64 = 7_000;
-/// The same if one of two nodes goes on alone. It has waited for the other one before.
+/// The least that is left of them if one of two nodes goes on alone. It has waited for the other one before.
 const GRACE_ALONE_MS: u64 = 2_000;
 /// Bytes of a copy in an image beside its client id and its message, roughly.
 const COPY_BYTES: usize = 24;
@@ -230,7 +230,13 @@ impl Sessions {
 
     /// Starts the timers of the wills of a lost node. If it lives, it stops them by sending the wills again.
     pub(super) fn orphan_wills(&mut self, node: NodeKey, end: Option<End>) {
-        let grace = if self.counters.forked_until == u64::MAX { GRACE_ALONE_MS } else { GRACE_MS };
+        let grace = match end {
+            _ if self.counters.forked_until != u64::MAX => GRACE_MS,
+            Some(End::Silent(heard)) if self.has_rules_3() => {
+                GRACE_MS.saturating_sub(self.at.unix.saturating_sub(heard.0)).max(GRACE_ALONE_MS)
+            }
+            _ => GRACE_ALONE_MS,
+        };
         for (mut copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
             end.inspect(|end| end.set_in(&mut copy.message.0));
             self.wills.insert(id, WillCopy { due_at: Some(self.at.time + grace), ..copy });

@@ -166,6 +166,28 @@ fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
 }
 
 #[test]
+fn a_merge_gives_a_persistent_subscriber_no_will_behind_the_return_of_its_device() {
+    for (at, expiry) in [(0, 0), (0, 600), (1, 0), (1, 600)] {
+        let nodes = Cluster::new(2);
+        absent(&nodes[0], "archive", "state", 1);
+        let mut device = online(&nodes[at], "device", expiry);
+        nodes.wait(1_000);
+        nodes.cut(&[0]);
+        nodes.wait(SETTLE_MS);
+        // Both histories serve a client, so that one of them is imported.
+        nodes.iter().for_each(|node| absent(node, "other", "t", 1));
+        nodes.heal();
+        assert_eq!(device.ended(), Some(Reason::ServerBusy));
+        let mut device = online(&nodes[at], "device", expiry);
+        nodes.wait(SETTLE_MS);
+        device.ping();
+        let mut archive = resumed(&nodes[0], "archive");
+        let last = std::iter::from_fn(|| archive.message_within(1_000)).last().expect("a message");
+        assert_eq!(last.text, "online", "node {at}, expiry {expiry}");
+    }
+}
+
+#[test]
 fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
     for (expiry, is_noticed) in [(0, false), (0, true), (600, false), (600, true)] {
         let nodes = Cluster::new(3);
