@@ -24,4 +24,4 @@ pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 pub use options::{Capacity, Options, Order, SinkLimits};
 pub use record::{Outcome, Record, Time, order_key};
 pub use stats::{DELAY_BOUNDS_MS, Stats};
-pub use turns::{StampOf, TURN_MS_MAX, Turns};
+pub use turns::{StampOf, Turns};

@@ -15,6 +15,8 @@ use crate::turns::{Traffic, Turns};
 
 /// Only a batch of one record has more data.
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// A held record gives up its turn so long before it expires, or after half of a short time to live.
+const TIME_TO_SEND_MS: u64 = 10_000;
 /// The cause of a drop that makes room.
 pub const BUFFER_FULL: &str = "the buffer is full";
 const EXPIRED: &str = "the time to live is over";
@@ -28,6 +30,8 @@ pub struct Pipeline {
     streams: Streams,
     /// By lane.
     flights: BTreeMap<usize, Flight>,
+    /// The number of the held record whose copy is in flight. It is the only batch then.
+    probe: Option<u64>,
     /// Number and weight of the records that wait or are in flight.
     count: u64,
     weight: u64,
@@ -72,6 +76,7 @@ impl Pipeline {
             next_limits: None,
             streams: Streams::default(),
             flights: BTreeMap::new(),
+            probe: None,
             count: 0,
             weight: 0,
             extra_room: 0,
@@ -128,7 +133,7 @@ impl Pipeline {
         if let Some(ttl_ms) = self.options.ttl_ms {
             self.drop_while(|_, (_, oldest)| time.age(oldest) >= ttl_ms, EXPIRED, out);
         }
-        self.take_turns(time);
+        self.take_turns(time, out);
         if let Some(limits) = self.next_limits.take_if(|_| self.flights.is_empty()) {
             self.limits = limits;
             let mut old = std::mem::take(&mut self.streams);
@@ -140,26 +145,49 @@ impl Pipeline {
         while let Some((_, stream)) = self.next_batch(time.now).filter(|(due, _)| *due <= time.now) {
             out.batches.push(self.start_batch(stream, time));
         }
+        out.batches.extend(self.start_probe(time.now));
     }
 
-    fn take_turns(&mut self, time: Time) {
-        let is_idle = self.count == self.turns.held_count();
+    fn take_turns(&mut self, time: Time, out: &mut Effects) {
         let traffic = Traffic {
             answers: self.stats.delivered + self.stats.rejected,
-            is_idle,
-            is_failing: !is_idle && self.health.failing_since.is_some(),
-            is_full: matches!(self.options.capacity, Capacity::Window(bytes) if self.room() < bytes / 16),
+            is_down: self.health.is_down(),
+            age_max: self.held_ms_max(),
         };
-        for (number, record) in self.turns.release(traffic, time.now) {
+        let released = self.turns.release(traffic, time);
+        if let Some((number, record)) = released.delivered {
+            self.stats.count_delivery(time.age(&record));
+            self.finish(number, &record, out);
+        }
+        for (number, record) in released.to_send {
             self.enqueue(number, record, time);
         }
     }
 
-    /// It does not cover the end of a wait for a turn. The drivers advance each second while they have records.
+    fn held_ms_max(&self) -> Option<u64> {
+        self.options.ttl_ms.map(|ttl_ms| ttl_ms - (ttl_ms / 2).min(TIME_TO_SEND_MS))
+    }
+
+    fn start_probe(&mut self, now: Now) -> Option<Batch> {
+        // During an outage the retries of other records try the receiver.
+        if !self.flights.is_empty() || (self.health.is_down() && self.count > self.turns.held_count()) {
+            return None;
+        }
+        let (number, record) = self.turns.take_probe(now)?;
+        let lane =
+            if self.limits.order == Order::ByLane { self.limits.stream_of(&record) as usize } else { 0 };
+        self.flights
+            .insert(lane, Flight { numbers: Vec::new(), sent: now, oldest: record.created, is_retry: false });
+        self.probe = Some(number);
+        Some(Batch { lane, records: vec![record] })
+    }
+
+    /// It does not cover the wait for a stuck buffer. The drivers advance each second while they have records.
     pub fn wake_at(&self, time: Time) -> Option<Now> {
         let expiry =
             self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.oldest_waiting()?.1, ttl_ms)));
-        expiry.into_iter().chain(self.next_batch(time.now).map(|(due, _)| due)).min()
+        let overdue = self.held_ms_max().and_then(|ms| Some(time.when_aged(&self.turns.oldest()?.1, ms)));
+        [expiry, overdue, self.next_batch(time.now).map(|(due, _)| due)].into_iter().flatten().min()
     }
 
     fn batch_size(&self) -> usize {
@@ -168,7 +196,7 @@ impl Pipeline {
 
     /// The time and the first stream of the next batch, if a lane is free.
     fn next_batch(&self, now: Now) -> Option<(Now, u64)> {
-        if self.flights.len() >= self.limits.lanes || self.next_limits.is_some() {
+        if self.flights.len() >= self.limits.lanes || self.next_limits.is_some() || self.probe.is_some() {
             return None;
         }
         let (mut fresh, mut retry) =
@@ -225,6 +253,12 @@ impl Pipeline {
     /// Ends an attempt. There is an outcome for each record; missing ones are [`Outcome::Skipped`].
     pub fn complete(&mut self, batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
         let Some(Flight { numbers, sent, .. }) = self.flights.remove(&batch.lane) else { return };
+        if let Some(number) = self.probe.take() {
+            if self.turns.end_probe(number, outcomes.first().unwrap_or(&Outcome::Skipped), time.now) {
+                self.health.note_answer();
+            }
+            return;
+        }
         let size = numbers.len();
         outcomes.resize(size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {

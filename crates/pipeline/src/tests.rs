@@ -183,12 +183,19 @@ impl Rig {
         let mut sent = Vec::new();
         for _ in 0..seconds {
             self.machine.advance(self.time(), &mut self.out);
-            for batch in std::mem::take(&mut self.out.batches) {
-                sent.push(String::from_utf8(batch.records[0].data.to_vec()).unwrap());
-                self.machine.complete(batch, vec![outcome.clone()], self.time(), &mut self.out);
-            }
-            sent.extend(self.run(1_000, |_| outcome.clone()));
+            sent.extend(self.run_with_started(1_000, outcome));
         }
+        sent
+    }
+
+    /// Ends the attempts that have begun, and then runs for some milliseconds.
+    fn run_with_started(&mut self, ms: u64, outcome: &Outcome) -> Vec<String> {
+        let mut sent = Vec::new();
+        for batch in std::mem::take(&mut self.out.batches) {
+            sent.push(String::from_utf8(batch.records[0].data.to_vec()).unwrap());
+            self.machine.complete(batch, vec![outcome.clone()], self.time(), &mut self.out);
+        }
+        sent.extend(self.run(ms, |_| outcome.clone()));
         sent
     }
 }
@@ -221,35 +228,100 @@ fn held_records_are_dropped_and_taken_like_others() {
 }
 
 #[test]
-fn a_record_gives_up_its_turn_only_while_the_receiver_takes_others() {
-    let (mut rig, limit) = (taking_turns(OPTIONS.capacity), TURN_MS_MAX / 1_000);
+fn a_record_gives_up_its_turn_while_the_receiver_takes_others() {
+    let mut rig = taking_turns(OPTIONS.capacity);
     rig.push(1, "10");
-    assert_eq!(rig.tick(3 * limit, &Outcome::Delivered), [""; 0]);
-    rig.push(2, "a");
-    assert!(rig.tick(3 * limit, &Outcome::Retry("away".into())).iter().all(|data| data == "a"));
-    assert_eq!(rig.tick(2 * limit, &Outcome::Delivered), ["a"]);
-    for step in 0..3 {
-        rig.push(2, "b");
-        assert_eq!(rig.tick(limit / 3 + 1, &Outcome::Delivered), ["b"], "{step}");
-        rig.push(3, "20");
+    for _ in 0..15 {
+        rig.push(2, "a");
+        assert_eq!(rig.tick(1, &Outcome::Delivered), ["a"]);
     }
-    rig.push(2, "c");
-    assert_eq!(rig.tick(3, &Outcome::Delivered), ["c", "10"]);
+    rig.push(3, "20");
+    assert_eq!(rig.tick(3, &Outcome::Delivered), ["10"]);
     assert_eq!(rig.machine.turns.take_overdue(), 1);
 }
 
 #[test]
-fn records_that_let_no_others_past_send_one_probe() {
-    let limit = TURN_MS_MAX / 1_000;
-    for is_full in [false, true] {
-        let blocked = || {
-            let mut rig = taking_turns(Capacity::Window(if is_full { 100 } else { 1 << 20 }));
-            rig.machine.turns.is_beyond_horizon = !is_full;
-            [(1, "10"), (5, "20"), (9, "30")].iter().for_each(|(key, data)| rig.push(*key, data));
-            assert_eq!(rig.tick(limit, &Outcome::Delivered), [""; 0]);
-            rig
-        };
-        assert_eq!(blocked().tick(3, &Outcome::Delivered), ["10", "20", "30"]);
-        assert!(blocked().tick(3 * limit, &Outcome::Retry("away".into())).iter().all(|data| data == "10"));
+fn records_behind_a_stuck_buffer_go_once_even_without_other_traffic() {
+    for is_beyond_horizon in [false, true] {
+        let mut rig = taking_turns(OPTIONS.capacity);
+        rig.machine.turns.is_beyond_horizon = is_beyond_horizon;
+        [(1, "10"), (5, "20"), (9, "30")].iter().for_each(|(key, data)| rig.push(*key, data));
+        assert_eq!(rig.tick(20, &Outcome::Delivered), [""; 0]);
+        assert_eq!(rig.tick(11, &Outcome::Delivered), ["10", "20", "30"]);
+        assert_eq!((rig.machine.stats.delivered, rig.machine.turns.take_overdue()), (3, 3));
+        assert_eq!((rig.machine.bytes(), rig.machine.turns.ignores_horizons), (0, is_beyond_horizon));
     }
+}
+
+#[test]
+fn an_outage_ends_no_wait_and_an_early_probe_follows_again_in_its_turn() {
+    let mut rig = taking_turns(OPTIONS.capacity);
+    [(1, "10"), (5, "20")].iter().for_each(|(key, data)| rig.push(*key, data));
+    assert_eq!(rig.tick(140, &Outcome::Retry("away".into())), ["10"; 3]);
+    assert_eq!(rig.tick(6, &Outcome::Delivered), ["10"]);
+    assert!(rig.machine.turns.grant(1, 10) && rig.machine.turns.grant(5, 20));
+    assert_eq!(rig.tick(1, &Outcome::Delivered), ["10", "20"]);
+    assert_eq!((rig.machine.stats.delivered, rig.machine.bytes()), (2, 0));
+}
+
+#[test]
+fn a_buffer_that_works_off_a_backlog_has_a_minute() {
+    let mut rig = taking_turns(OPTIONS.capacity);
+    rig.push(0, "1");
+    (1..100).for_each(|key| rig.push(key, "2"));
+    for key in 1..64 {
+        rig.machine.turns.grant(key, 2);
+        assert_eq!(rig.tick(1, &Outcome::Delivered), ["2"]);
+    }
+    for key in 64..68 {
+        rig.machine.turns.grant(key, 2);
+        rig.tick(1, &Outcome::Delivered);
+    }
+    assert_eq!((rig.machine.queued(), rig.machine.turns.ignores_horizons), (0, false));
+}
+
+#[test]
+fn a_held_record_goes_before_it_expires() {
+    for ttl_ms in [300, 5_000, 25_000, 45_000] {
+        let mut rig = taking_turns(OPTIONS.capacity);
+        rig.machine.configure(
+            Options { batch_size: 1, ttl_ms: Some(ttl_ms), ..OPTIONS },
+            rig.time(),
+            &mut rig.out,
+        );
+        [(1, "10"), (5, "20")].iter().for_each(|(key, data)| rig.push(*key, data));
+        assert_eq!(rig.tick(45, &Outcome::Delivered), ["10", "20"], "{ttl_ms}");
+        assert_eq!((rig.machine.stats.dropped, rig.machine.turns.take_overdue()), (0, 2));
+    }
+}
+
+/// Two buffers get so many events of one key in each round of 100 ms, in turn. Returns the stamps as they arrive, and the longest backlog.
+fn reconnect(rounds: u64, events: u64) -> (Vec<u64>, u64) {
+    let mut rigs = [(); 2].map(|()| taking_turns(OPTIONS.capacity));
+    let (mut arrived, mut backlog) = (Vec::new(), 0);
+    for round in 0..rounds + 250 {
+        for stamp in (round * events..(round + 1) * events).filter(|_| round < rounds) {
+            rigs[stamp as usize % 2].push(1, &stamp.to_string());
+        }
+        let limits = [1, 0].map(|other| rigs[other].machine.turns.first(1).unwrap_or(u64::MAX));
+        for (rig, limit) in rigs.iter_mut().zip(limits) {
+            backlog = backlog.max(rig.machine.queued());
+            rig.machine.turns.grant(1, limit);
+            rig.machine.advance(rig.time(), &mut rig.out);
+            arrived.extend(
+                rig.run_with_started(100, &Outcome::Delivered).iter().map(|it| it.parse::<u64>().unwrap()),
+            );
+        }
+    }
+    let overdue: u64 = rigs.iter_mut().map(|rig| rig.machine.turns.take_overdue()).sum();
+    assert_eq!((arrived.len() as u64, overdue == 0), (rounds * events, arrived.is_sorted()));
+    (arrived, backlog)
+}
+
+#[test]
+fn a_key_that_is_faster_than_its_turns_builds_no_backlog_and_ends_in_order() {
+    let (arrived, backlog) = reconnect(300, 100);
+    assert!(backlog <= 600, "{backlog}");
+    assert_eq!(arrived[arrived.len() - 10..], Vec::from_iter(29_990..30_000));
+    assert!(reconnect(1, 200).0.is_sorted(), "a burst keeps its order");
 }

@@ -5,10 +5,21 @@ use std::mem::take;
 
 use mqtt::Now;
 
-use crate::record::Record;
+use crate::record::{Outcome, Record, Time};
 
-/// Time after which records give up their turn, while the receiver takes others.
-pub const TURN_MS_MAX: u64 = 60_000;
+/// A wait of this length is a sign of a fault. An earlier answer of the receiver may be from before an outage.
+const LATE_MS: u64 = 5_000;
+/// Time that the other buffers have once the receiver is known to work. It is twice their longest back-off.
+const TURN_MS: u64 = 10_000;
+/// The same time while they work off a backlog, and the longest pause between two probes.
+const TURN_MS_MAX: u64 = 60_000;
+/// Time without an answer after which a copy of a held record tries the receiver.
+const PROBE_MS: u64 = 20_000;
+/// A key whose turns leave more than so many records behind, several times in a row, is faster than turns can be.
+const BACKLOG_MAX: usize = 100;
+const BACKLOG_TURNS: u32 = 4;
+/// The newest records of such a key still wait, so that the receiver ends with the right state.
+const BACKLOG_KEPT: usize = 10;
 /// Memory of a record in the indexes, whose nodes may be half empty.
 const PLACE_BYTES: u64 = 160;
 
@@ -24,6 +35,8 @@ pub struct Turns {
     pub stamp_of: Option<StampOf>,
     /// Some record waits for a buffer that has not read all its records.
     pub is_beyond_horizon: bool,
+    /// Such a buffer is stuck, so only its known keys count. The driver clears it when all buffers have read all their records.
+    pub ignores_horizons: bool,
     /// All records with a stamp and without a final outcome.
     unfinished: BTreeSet<Place>,
     /// A record without a stamp has that of the record that it follows.
@@ -31,6 +44,8 @@ pub struct Turns {
     by_age: BTreeMap<u64, Place>,
     /// By key: the highest stamp that may go.
     granted: BTreeMap<u64, u64>,
+    /// By key: the turns in a row that have left a long backlog.
+    lagging: BTreeMap<u64, u32>,
     horizon: u64,
     wait: Option<Wait>,
     /// Records up to this number go without their turn.
@@ -41,16 +56,20 @@ pub struct Turns {
 /// The wait of the oldest held record.
 struct Wait {
     oldest: u64,
+    since: Now,
     answers: u64,
+    probe_at: Now,
+    /// The receiver has taken the record as a probe.
+    is_delivered: bool,
     working: Option<Working>,
-    blocked_since: Option<Now>,
 }
 
-/// A time in which the receiver has answered other records, without a long pause.
+/// The time since an answer has shown that the receiver works.
 struct Working {
     since: Now,
-    last: Now,
-    /// The newest record that was held at its beginning.
+    /// The last sign that the other buffers advance, or the beginning.
+    progress: Now,
+    /// The newest record that was held at the beginning.
     newest: u64,
 }
 
@@ -59,10 +78,17 @@ struct Working {
 pub(crate) struct Traffic {
     /// Changes with each record that the receiver takes or rejects.
     pub answers: u64,
-    pub is_idle: bool,
-    pub is_failing: bool,
-    /// Its window takes no further records.
-    pub is_full: bool,
+    pub is_down: bool,
+    /// Records of this age go without their turn, as they would expire otherwise.
+    pub age_max: Option<u64>,
+}
+
+/// The records that are no longer held.
+#[derive(Default)]
+pub(crate) struct Released {
+    pub to_send: Vec<(u64, Record)>,
+    /// It has gone as a probe, and has now given up its turn.
+    pub delivered: Option<(u64, Record)>,
 }
 
 impl Turns {
@@ -138,6 +164,7 @@ impl Turns {
     pub(crate) fn rewind(&mut self) {
         (self.horizon, self.wait, self.overdue) = (0, None, None);
         self.granted.clear();
+        self.lagging.clear();
     }
 
     pub(crate) fn oldest(&self) -> Option<&(u64, Record)> {
@@ -158,23 +185,53 @@ impl Turns {
     }
 
     /// Takes the records that may go.
-    pub(crate) fn release(&mut self, traffic: Traffic, now: Now) -> Vec<(u64, Record)> {
-        let mut released = Vec::new();
+    pub(crate) fn release(&mut self, traffic: Traffic, time: Time) -> Released {
+        let mut released = Released::default();
+        let to_send = &mut released.to_send;
         if self.stamp_of.is_none() {
             self.unfinished.clear();
-            released.extend(std::iter::from_fn(|| self.pop_oldest()));
+            to_send.extend(std::iter::from_fn(|| self.pop_oldest()));
         }
         for (key, stamp) in take(&mut self.granted) {
-            self.release_key(key, stamp, &mut released);
+            let before = to_send.len();
+            self.release_key(key, stamp, to_send);
+            if to_send.len() > before {
+                self.shed_backlog(key, to_send);
+            }
         }
-        self.watch(Traffic { is_idle: traffic.is_idle && released.is_empty(), ..traffic }, now);
-        if let Some(last) = self.overdue.take() {
-            while self.oldest().is_some_and(|(number, _)| *number <= last) {
-                released.extend(self.pop_oldest());
+        self.lagging.retain(|key, _| self.held.range(places(*key)).next().is_some());
+        let has_progress = to_send.iter().any(|(_, record)| time.age(record) >= LATE_MS);
+        self.watch(traffic, has_progress, time.now);
+        let last = self.overdue.take();
+        let is_overdue = |(number, record): &(u64, Record)| {
+            Some(*number) <= last || traffic.age_max.is_some_and(|max| time.age(record) >= max)
+        };
+        while self.oldest().is_some_and(is_overdue) {
+            if self.wait.take().is_some_and(|wait| wait.is_delivered) {
+                released.delivered = self.pop_oldest();
+            } else {
+                to_send.extend(self.pop_oldest());
                 self.overdue_count += 1;
             }
         }
         released
+    }
+
+    /// Lets the older records of a key go if its turns do not keep up with it. They would fill the windows, and stop all other keys.
+    fn shed_backlog(&mut self, key: u64, released: &mut Vec<(u64, Record)>) {
+        let turns = self.lagging.remove(&key).unwrap_or(0) + 1;
+        if self.held.range(places(key)).nth(BACKLOG_MAX).is_none() {
+            return;
+        }
+        self.lagging.insert(key, turns);
+        if turns >= BACKLOG_TURNS {
+            let older = self.held.range(places(key)).rev().skip(BACKLOG_KEPT);
+            for place in Vec::from_iter(older.map(|(place, _)| *place)) {
+                self.by_age.remove(&place.2);
+                released.extend(self.held.remove(&place));
+                self.overdue_count += 1;
+            }
+        }
     }
 
     /// A stream sends by number. The Raft log may have the records of two nodes against their stamps, so the one with the lower number
@@ -193,30 +250,55 @@ impl Turns {
         }
     }
 
-    /// Ends the wait for a buffer that is stuck while the receiver works. Only answers to other records tell that from an outage.
-    fn watch(&mut self, traffic: Traffic, now: Now) {
-        let mut numbers = self.by_age.keys().copied();
-        let (first, newest) = (numbers.next(), self.by_age.last_key_value().map(|(number, _)| *number));
-        let (Some(oldest), Some(newest)) = (first, newest) else { return self.wait = None };
-        self.wait.take_if(|wait| wait.oldest != oldest || traffic.is_failing);
-        let answers = traffic.answers;
-        let wait = self.wait.get_or_insert(Wait { oldest, answers, working: None, blocked_since: None });
-        if std::mem::replace(&mut wait.answers, answers) != answers {
-            wait.working.take_if(|working| now.since(working.last) > TURN_MS_MAX / 2);
-            let working = wait.working.get_or_insert(Working { since: now, last: now, newest });
-            working.last = now;
-            if now.since(working.since) >= TURN_MS_MAX {
-                self.overdue = self.overdue.max(Some(working.newest));
-            }
+    /// Ends the wait for a buffer that is stuck while the receiver works. Only an answer to this pipeline tells that from an outage.
+    fn watch(&mut self, traffic: Traffic, has_progress: bool, now: Now) {
+        let Some(&(oldest, _)) = self.oldest() else { return self.wait = None };
+        self.wait.take_if(|wait| wait.oldest != oldest);
+        let (answers, probe_at) = (traffic.answers, now.plus(PROBE_MS));
+        let new = Wait { oldest, since: now, answers, probe_at, is_delivered: false, working: None };
+        let wait = self.wait.get_or_insert(new);
+        if std::mem::replace(&mut wait.answers, answers) != answers && now.since(wait.since) >= LATE_MS {
+            self.note_answer(now);
         }
-        // No other record can get past the held ones then, so one of them has to show whether the receiver works.
-        let is_blocked = traffic.is_idle && (traffic.is_full || self.is_beyond_horizon);
-        wait.blocked_since = is_blocked.then(|| wait.blocked_since.unwrap_or(now));
-        if let Some(since) = wait.blocked_since.take_if(|since| now.since(*since) >= TURN_MS_MAX) {
-            (wait.oldest, wait.working) =
-                (numbers.next().unwrap_or(oldest), Some(Working { since, last: now, newest }));
-            self.overdue = self.overdue.max(Some(oldest));
+        let Some(wait) = &mut self.wait else { return };
+        wait.working.take_if(|_| traffic.is_down);
+        let Some(working) = &mut wait.working else { return };
+        if has_progress {
+            working.progress = now;
         }
+        let is_stuck = now.since(working.progress) >= TURN_MS;
+        if is_stuck || now.since(working.since) >= TURN_MS_MAX {
+            self.overdue = self.overdue.max(Some(working.newest));
+            self.ignores_horizons |= is_stuck && self.is_beyond_horizon;
+        }
+    }
+
+    fn note_answer(&mut self, now: Now) {
+        if let (Some(wait), Some((&newest, _))) = (&mut self.wait, self.by_age.last_key_value()) {
+            wait.working.get_or_insert(Working { since: now, progress: now, newest });
+        }
+    }
+
+    /// A copy of the oldest held record, if it is time to try the receiver. The record stays, so it can still follow in its turn.
+    pub(crate) fn take_probe(&mut self, now: Now) -> Option<(u64, Record)> {
+        let wait = self.wait.as_mut().filter(|wait| wait.working.is_none() && now >= wait.probe_at)?;
+        wait.probe_at = now.plus(now.since(wait.since).min(TURN_MS_MAX));
+        self.oldest().cloned()
+    }
+
+    /// Takes the outcome of a probe, and returns whether the receiver has answered.
+    pub(crate) fn end_probe(&mut self, number: u64, outcome: &Outcome, now: Now) -> bool {
+        let is_delivered = *outcome == Outcome::Delivered;
+        let is_answer = is_delivered || matches!(outcome, Outcome::Rejected(_) | Outcome::BatchRejected(_));
+        // The record has to go again behind the earlier ones of its key in this pipeline.
+        let is_first = |place: &Place| self.unfinished.range((place.0, 0, 0)..*place).next().is_none();
+        let is_final = is_delivered && self.by_age.get(&number).is_some_and(is_first);
+        self.overdue_count += u64::from(is_delivered);
+        if let Some(wait) = self.wait.as_mut().filter(|wait| is_answer && wait.oldest == number) {
+            wait.is_delivered |= is_final;
+            self.note_answer(now);
+        }
+        is_answer
     }
 }
 

@@ -34,6 +34,8 @@ const KEYS_MAX: usize = 2_000;
 /// The pause after a round doubles while no record gets its turn.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// The least time between two warnings about a pipeline that goes on holding records.
+const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
 pub struct Gate {
     resource: String,
@@ -62,6 +64,7 @@ struct Rounds {
     /// The key at which the next round begins, if the last one has not reached the end.
     next_keys: BTreeMap<PipelineId, u64>,
     surveys: BTreeMap<String, Survey>,
+    warned_at: BTreeMap<PipelineId, Instant>,
 }
 
 impl Gate {
@@ -186,15 +189,19 @@ impl Rounds {
     fn held_keys(&mut self, queue: &Shared, side: Side) -> Option<Vec<(u64, u64)>> {
         let id = (queue.name.clone(), side);
         let from = self.next_keys.remove(&id).unwrap_or(0);
+        let may_warn = self.warned_at.get(&id).is_none_or(|at| at.elapsed() >= WARNING_PAUSE);
         let (keys, overdue) = with_turns(queue, side, |turns| {
             let keys = || Vec::from_iter(turns.held_keys(from).take(KEYS_MAX));
-            (turns.has_held().then(keys), turns.take_overdue())
+            let keys = turns.has_held().then(keys);
+            let overdue = if may_warn || keys.is_none() { turns.take_overdue() } else { 0 };
+            (keys, overdue)
         });
         if overdue > 0 {
+            self.warned_at.insert(id.clone(), Instant::now());
             tracing::warn!(
                 buffer = queue.name,
                 records = overdue,
-                "Events are sent before earlier ones of their clients, as another buffer of the resource does not send those"
+                "Events are sent before earlier ones of their clients, as another buffer of the resource is stuck or a client is too fast"
             );
         }
         self.next_keys.extend(keys.as_ref()?.get(KEYS_MAX - 1).map(|(last, _)| (id, last.wrapping_add(1))));
@@ -204,10 +211,13 @@ impl Rounds {
 
 /// Lets the records go that have nothing before them, and returns whether there are any.
 fn grant(queue: &Shared, side: Side, keys: &[(u64, u64)], before: &[&FirstStamps]) -> bool {
-    let horizon = before.iter().filter_map(|firsts| firsts.horizon).min().unwrap_or(u64::MAX);
+    let horizon = before.iter().filter_map(|firsts| firsts.horizon).min();
     let has_granted = with_turns(queue, side, |turns| {
+        turns.ignores_horizons &= horizon.is_some();
+        let horizon = horizon.filter(|_| !turns.ignores_horizons).unwrap_or(u64::MAX);
         turns.is_beyond_horizon = keys.iter().any(|(_, newest)| *newest > horizon);
-        let limit = |key, newest| before.iter().map(|firsts| firsts.limit(key)).fold(newest, u64::min);
+        let limit =
+            |key, newest| before.iter().map(|firsts| firsts.limit(key)).fold(horizon.min(newest), u64::min);
         keys.iter().filter(|(key, newest)| turns.grant(*key, limit(*key, *newest))).count() > 0
     });
     match side {

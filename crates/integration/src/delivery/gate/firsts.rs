@@ -22,9 +22,9 @@ impl FirstStamps {
         self.stamps.entry(key).and_modify(|first| *first = stamp.min(*first)).or_insert(stamp);
     }
 
-    /// The highest stamp of a key that has nothing before it here.
+    /// The highest stamp of a key that has no known record before it here.
     pub(super) fn limit(&self, key: u64) -> u64 {
-        self.stamps.get(&key).copied().into_iter().chain(self.horizon).min().unwrap_or(u64::MAX)
+        self.stamps.get(&key).copied().unwrap_or(u64::MAX)
     }
 
     pub(super) fn merge(&mut self, other: FirstStamps) {
