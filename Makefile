@@ -119,8 +119,8 @@ bench-guard: release ## instruction counts of the hot path against the table in 
 	$(CARGO) build --release --locked -p flockmq-bench
 	@. tools/lib.sh && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
 
-sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, FAILURES=n ends after so many, CHECK=name switches on a check that is expected to fail
-	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(addprefix --failures ,$(FAILURES)) $(addprefix --check ,$(CHECK))
+sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, FAILURES=n ends after so many
+	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(addprefix --failures ,$(FAILURES))
 
 chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5, FAULTS=a,b
 	@tools/setup.sh chaos

@@ -10,7 +10,7 @@ use crate::codec::Raw;
 use crate::journal::Journal;
 use crate::ledger::{EntryHead, Ledger, LogTime, Proposal};
 use crate::log::Log;
-use crate::{Effect, Loss, Machine, NodeKey, Position, Written, codec};
+use crate::{Effect, Machine, NodeKey, Position, Written, codec};
 
 pub(crate) struct Applier<'a, M> {
     pub machine: &'a mut M,
@@ -41,7 +41,7 @@ pub(crate) struct Progress {
 }
 
 enum Step {
-    Lose(NodeKey, Loss),
+    Lose(NodeKey, Option<u64>),
     /// `own` is its number, if it is from this process.
     Apply {
         node: NodeKey,
@@ -74,24 +74,21 @@ impl<M: Machine> Applier<'_, M> {
             rules: proposals.peek().and_then(Proposal::named_rules).unwrap_or(0),
             new_blobs: journal.next_blob(),
         };
-        let mut heard =
+        let mut settled =
             proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
         if position.rules < machine.rules() {
             log.archive.withheld = entry.index;
         }
         machine.begin(position);
         for Proposal { node, run, number, seen, bytes: Raw(bytes) } in proposals.filter(|p| ledger.admit(p)) {
-            steps.extend((number == 1).then_some(Step::Lose(node, Loss::Restarted)));
+            steps.extend((number == 1).then_some(Step::Lose(node, None)));
             let start = Written { bytes: &entry.data, address: 0 }.address_of(bytes) as usize;
             let own = own.filter(|own| (own.node, own.run) == (node, run)).map(|_| number);
             steps.push_back(Step::Apply { node, seen, bytes: start..start + bytes.len(), own });
         }
         for node in lost.iter().chain(&forgotten) {
             ledger.origins.entry(*node).and_modify(|origin| origin.is_lost = true);
-            steps.push_back(Step::Lose(
-                *node,
-                codec::take(&mut heard).flatten().map_or(Loss::Unheard, Loss::Silent),
-            ));
+            steps.push_back(Step::Lose(*node, codec::take(&mut settled).flatten()));
         }
         ledger.origins.retain(|node, _| !forgotten.contains(node));
         Some(Progress { position, steps, confirmed: None })
@@ -104,7 +101,7 @@ impl<M: Machine> Applier<'_, M> {
         position.new_blobs = journal.next_blob();
         while let Some(step) = steps.front() {
             let is_done = match step {
-                Step::Lose(node, loss) => machine.lose(*node, *loss, *position),
+                Step::Lose(node, settled) => machine.lose(*node, *settled, *position),
                 Step::Apply { node, seen, bytes, own } => {
                     if own.is_some() {
                         (position.own, *confirmed) = (Some(*node), *own);

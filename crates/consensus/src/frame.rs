@@ -115,6 +115,9 @@ pub(crate) struct Status {
     /// Its disk is stuck with errors, and not only slow.
     #[serde(deserialize_with = "codec::or_default")]
     pub is_failing: bool,
+    /// All that it has proposed before this time is applied, in milliseconds since 1970. 0: it has not begun.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub settled: Option<u64>,
 }
 
 /// The part of a status that is about its receiver.

@@ -296,6 +296,11 @@ impl<M: Machine, T> Group<M, T> {
                 if self.peers.silence(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
                     self.proposals.resend();
                 }
+                // Earlier releases do not say it.
+                let settled = status.settled.unwrap_or(now.unix);
+                if settled > 0 && status.group == self.id() {
+                    self.peers.settle(from, settled);
+                }
                 if self.peers.hear(from, status, now.at) && self.peers.standing(from) == Standing::Running {
                     self.told = None;
                 }
@@ -452,14 +457,15 @@ impl<M: Machine, T> Group<M, T> {
             usage: self.lineage.usage,
             parent: self.lineage.parent_of_unserved(),
             is_failing: self.is_stuck(now) && !self.capacity.is_writable,
+            settled: Some(self.proposals.settled(now.unix)),
         };
         let is_known = |(told, at): (Status, u64)| {
             // The steps of a stop wait for statuses.
             let is_awaited =
                 || self.is_stopping || self.peers.statuses(now.at).any(|status| status.is_stopping);
             let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
-            let Status { last, applied, sync_ms, memory_free, .. } = status;
-            Status { last, applied, sync_ms, memory_free, ..told } == status && is_recent
+            let Status { last, applied, sync_ms, memory_free, settled, .. } = status;
+            Status { last, applied, sync_ms, memory_free, settled, ..told } == status && is_recent
         };
         if !self.told.is_some_and(is_known) {
             self.told = Some((status, now.at));

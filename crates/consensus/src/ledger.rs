@@ -39,9 +39,9 @@ pub(crate) struct Proposal<B> {
 
 impl<'a> Proposal<Raw<'a>> {
     /// Opens an entry and names its [`crate::Position::rules`]. Its number 0 is never the next one, so earlier versions skip it.
-    /// `heard` has the encoded times at which the leader has last heard the lost and forgotten nodes.
-    pub fn naming(rules: u8, heard: &'a [u8]) -> Self {
-        Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: rules.into(), bytes: Raw(heard) }
+    /// `settled` has the encoded times of [`crate::Machine::lose`] for the lost and the forgotten nodes.
+    pub fn naming(rules: u8, settled: &'a [u8]) -> Self {
+        Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: rules.into(), bytes: Raw(settled) }
     }
 
     pub fn named_rules(&self) -> Option<u8> {

@@ -39,7 +39,7 @@ pub use group::{Group, Outlook, Report, Role, Setup, SlowDisk};
 pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::Fork;
-pub use machine::{Image, Loss, Machine, Position, Size, Work};
+pub use machine::{Image, Machine, Position, Size, Work};
 pub use peers::Standing;
 pub use proposals::Purpose;
 pub use recovery::Recovery;

@@ -22,17 +22,6 @@ pub struct Position {
     pub new_blobs: u64,
 }
 
-/// The way in which a node is lost.
-#[derive(Clone, Copy, Debug)]
-pub enum Loss {
-    /// Its next process has begun.
-    Restarted,
-    /// The leader has last heard it at this time, in milliseconds since 1970.
-    Silent(u64),
-    /// The process of the leader has never heard it.
-    Unheard,
-}
-
 /// The bytes of a state, roughly.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Size {
@@ -86,8 +75,9 @@ pub trait Machine {
     /// Applies a proposal. `seen`: the last entry that its node had applied when it was made. Returns false if the budget has ended
     /// first. The same call then follows, and no image is taken before.
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) -> bool;
-    /// The process of a node has ended, or the leader does not hear it. The result is that of [`Machine::apply`].
-    fn lose(&mut self, node: NodeKey, loss: Loss, position: Position) -> bool;
+    /// The process of a node has ended, or the leader does not hear it. The log has all that the node has proposed before `settled`,
+    /// in milliseconds since 1970. The result is that of [`Machine::apply`].
+    fn lose(&mut self, node: NodeKey, settled: Option<u64>, position: Position) -> bool;
     /// Limits the work of the next calls, see [`crate::Setup::slice`]. There is no limit at first, and none changes the resulting state.
     fn set_budget(&mut self, steps: u64);
     fn has_budget(&self) -> bool;

@@ -39,13 +39,15 @@ struct Peer {
     status: Option<Status>,
     /// The time of the status; without one, the time since which the node is known.
     heard_at: u64,
+    /// The last [`Status::settled`] that was about the history of this node.
+    settled: Option<u64>,
 }
 
 impl Peers {
     pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: u64) {
         let peer = |(node, standing)| {
             let (status, heard_at) = self.get(node).map_or((None, now), |old| (old.status, old.heard_at));
-            Peer { node, standing, status, heard_at }
+            Peer { node, standing, status, heard_at, settled: self.settled(node) }
         };
         self.0 = nodes.collect::<BTreeMap<_, _>>().into_iter().map(peer).collect();
     }
@@ -61,6 +63,14 @@ impl Peers {
             (peer.status, peer.heard_at) = (Some(status), now);
         }
         is_new
+    }
+
+    pub fn settle(&mut self, node: NodeKey, unix: u64) {
+        self.0.iter_mut().filter(|peer| peer.node == node).for_each(|peer| peer.settled = Some(unix));
+    }
+
+    pub fn settled(&self, node: NodeKey) -> Option<u64> {
+        self.get(node)?.settled
     }
 
     /// A node that is not known here may have joined behind a network split.

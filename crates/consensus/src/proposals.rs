@@ -37,6 +37,8 @@ pub(crate) struct Proposals<T> {
     /// [`crate::Machine::salvage`] until this node is part of the next history, and then the number of its last proposal.
     pub salvaged: Vec<Vec<u8>>,
     last_salvaged: u64,
+    /// See [`Proposals::settled`]. The second time takes the place of the first when so many proposals are applied.
+    settled: (u64, u64, u64),
 }
 
 impl<T> Proposals<T> {
@@ -52,6 +54,7 @@ impl<T> Proposals<T> {
             resend_at: 0,
             salvaged,
             last_salvaged: 0,
+            settled: (0, 0, 0),
         }
     }
 
@@ -106,6 +109,16 @@ impl<T> Proposals<T> {
             self.resend_at = now + RESEND_MS;
         }
         self.applied = applied;
+    }
+
+    /// A time before which no waiting proposal was made.
+    pub fn settled(&mut self, now: u64) -> u64 {
+        let (_, next, count) = self.settled;
+        if self.waiting.is_empty() || self.applied >= count {
+            let settled = if self.waiting.is_empty() { now } else { next };
+            self.settled = (settled, now, self.applied + self.waiting.len() as u64);
+        }
+        self.settled.0
     }
 
     /// True once the first proposal of this run is applied.

@@ -5,27 +5,22 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 
-use sim::quorum::check::EXPECTED_FAILURES;
-
-const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N] [--check NAME]...
+const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N]
   --seed N       the first seed; without it, seeds of each kind of run. `small` is the first of those with one, two and three nodes
   --seeds COUNT  how many (1 with --seed, else 200)
   --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
-  --failures N   a range of seeds ends after so many failures (10)
-  --check NAME   switches on a check that is expected to fail, or `all` of them:";
+  --failures N   a range of seeds ends after so many failures (10)";
 
 struct Options {
     seed: Option<u64>,
     seeds: Option<u64>,
     chaos: u64,
     failures_max: u64,
-    checks: Vec<&'static str>,
 }
 
 fn main() -> ExitCode {
     let Some(options) = parse(std::env::args().skip(1)) else {
         eprintln!("{USAGE}");
-        EXPECTED_FAILURES.iter().for_each(|expected| eprintln!("                 {}", expected.check));
         return ExitCode::FAILURE;
     };
     let count = options.seeds.unwrap_or(if options.seed.is_some() { 1 } else { 200 });
@@ -40,8 +35,7 @@ fn main() -> ExitCode {
 }
 
 fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
-    let mut options =
-        Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10, checks: Vec::new() };
+    let mut options = Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10 };
     while let Some(name) = args.next() {
         let value = args.next()?;
         match name.as_str() {
@@ -50,11 +44,6 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
             "--failures" => options.failures_max = value.parse().ok()?,
-            "--check" => {
-                let names = EXPECTED_FAILURES.iter().map(|expected| expected.check);
-                let named: Vec<_> = names.filter(|check| value == "all" || value == *check).collect();
-                options.checks.extend(Some(named).filter(|named| !named.is_empty())?);
-            }
             _ => return None,
         }
     }
@@ -114,14 +103,14 @@ fn run_all(seeds: Range<u64>, options: &Options) -> u64 {
 }
 
 /// Returns the numbers of faults and of acknowledged messages, or the report of a failure.
-fn run(seed: u64, Options { chaos, checks, .. }: &Options, is_single: bool) -> Result<(u64, u64), String> {
+fn run(seed: u64, Options { chaos, .. }: &Options, is_single: bool) -> Result<(u64, u64), String> {
     let report = |failure: Box<sim::Failure>| if is_single { failure.to_string() } else { failure.summary() };
     let show = |counts: &dyn std::fmt::Debug| is_single.then(|| println!("seed {seed} holds: {counts:?}"));
     if seed >= sim::DELIVERY {
         let outcome = std::panic::catch_unwind(|| sim::delivery::run(seed, *chaos));
         outcome.map(|_| (0, 0)).map_err(|_| format!("repeat with: make sim SEED={seed}"))
     } else if seed >= sim::QUORUM {
-        let counts = sim::quorum::run(seed, *chaos, checks).map_err(report)?;
+        let counts = sim::quorum::run(seed, *chaos).map_err(report)?;
         show(&counts);
         Ok((counts.faults, counts.acknowledged))
     } else {

@@ -2,7 +2,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::quorum::check::EXPECTED_FAILURES;
 use crate::violation::Violation;
 use crate::world::World;
 
@@ -22,9 +21,7 @@ impl Failure {
     /// The violation, and the command that repeats the run.
     pub fn summary(&self) -> String {
         let Failure { seed, violation: Violation { check, what }, at, .. } = self;
-        let is_expected = EXPECTED_FAILURES.iter().any(|expected| expected.check == *check);
-        let switch = if is_expected { format!(" CHECK={check}") } else { String::new() };
-        format!("{check}: {what}, at {at}\nrepeat with: make sim SEED={seed}{switch}")
+        format!("{check}: {what}, at {at}\nrepeat with: make sim SEED={seed}")
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs of the shipped mode: sessions on a quorum of disks. The nodes of the [`World`] have replicas, and this module adds the devices,
 //! the faults, the operator and the sink. `check/` has the properties.
 
-pub mod check;
+mod check;
 mod cluster;
 mod devices;
 mod faults;
@@ -88,21 +88,21 @@ struct Run<'a> {
     skew_max: u64,
 }
 
-/// Runs one seed with so many milliseconds of faults. `also` switches on checks that are [expected to fail](check::EXPECTED_FAILURES).
+/// Runs one seed with so many milliseconds of faults.
 ///
 /// # Errors
 /// A property is violated.
-pub fn run(seed: u64, chaos: u64, also: &[&'static str]) -> Result<Counts, Box<Failure>> {
+pub fn run(seed: u64, chaos: u64) -> Result<Counts, Box<Failure>> {
     let new_world = |is_traced| {
         let mut rng = StdRng::seed_from_u64(seed);
         let shards = rng.random_range(1..=2);
         World::empty(seed, rng, shards, is_traced)
     };
-    failure::watch(new_world, |world| Run::new(world, also).play(chaos))
+    failure::watch(new_world, |world| Run::new(world).play(chaos))
 }
 
 impl Run<'_> {
-    fn new<'a>(world: &'a mut World, also: &[&'static str]) -> Run<'a> {
+    fn new(world: &mut World) -> Run<'_> {
         let plan = Plan::draw(world.seed, &mut world.rng);
         world.log(|| format!("-- {plan:?}"));
         world.has_bursts = plan.has_bursts;
@@ -117,7 +117,7 @@ impl Run<'_> {
             devices: Vec::new(),
             history: History::default(),
             troubles: Troubles::new(plan.hosts),
-            checks: Checks::new(also),
+            checks: Checks::default(),
             sink: plan.replication.buffer_bytes_max.map(|_| Sink::default()),
             has_rot: false,
             skew_max: 0,
@@ -189,11 +189,9 @@ impl Run<'_> {
         self.at(time, timer);
     }
 
-    /// Ends the run if a check that is switched on has failed.
+    /// Ends the run if a check has failed.
     fn judge(&self, verdict: Verdict) {
-        if let Err(violation) = verdict
-            && self.checks.is_on(violation.check)
-        {
+        if let Err(violation) = verdict {
             violation.raise();
         }
     }

@@ -74,7 +74,7 @@ fn a_seed_gives_the_same_run_each_time() {
 
 /// Runs the first seeds of one kind of the shipped mode.
 fn quorum_runs(first: u64, count: u64, chaos: u64) -> Vec<quorum::Counts> {
-    let run = |seed| quorum::run(seed, chaos, &[]).unwrap_or_else(|failure| panic!("{failure}"));
+    let run = |seed| quorum::run(seed, chaos).unwrap_or_else(|failure| panic!("{failure}"));
     (first..first + count).map(run).collect()
 }
 
@@ -131,14 +131,4 @@ fn acknowledged_messages_reach_the_sink_or_the_dead_letters() {
     assert!(all.iter().any(|c| c.rows > 100 && c.repeated_rows > 0 && c.dead_letters > 0 && c.snapshots > 0));
     assert_seen!(all, full_buffers, merges);
     assert_eq!(quorum_runs(QUORUM_BURSTS + WITH_SINK, 1, CHAOS), all[..1], "a seed repeats its run");
-}
-
-/// A seed takes another course after a change of the broker, so the following ones may stand in for it.
-#[test]
-fn each_expected_failure_is_still_found() {
-    for quorum::check::ExpectedFailure { check, seed } in quorum::check::EXPECTED_FAILURES {
-        let failure = (seed..seed + 200).find_map(|seed| quorum::run(seed, CHAOS, &[check]).err());
-        let failure = failure.unwrap_or_else(|| panic!("{check} holds: remove it from EXPECTED_FAILURES"));
-        assert_eq!(failure.violation.check, check, "{failure}");
-    }
 }

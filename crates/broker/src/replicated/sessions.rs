@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{Blob, Draft, Fork, Loss, Machine, Moves, NodeKey, Position, Size, Work, Written};
+use consensus::{Blob, Draft, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,8 @@ use queues::{Fill, Loans};
 const RULES_3: u8 = 3;
 /// Sessions whose will or end one entry brings about. The others follow in the next ones.
 const DUE_MAX: usize = 1_000;
+/// Milliseconds that a shard may take to propose the end of a connection.
+const SHARD_LAG_MS: u64 = 50;
 /// The steps that the change of a session takes, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Bytes of a queued message in memory and in an image, and of a subscription beside its filter, roughly.
@@ -483,13 +485,9 @@ impl Machine for Sessions {
         false
     }
 
-    fn lose(&mut self, node: NodeKey, loss: Loss, position: Position) -> bool {
+    fn lose(&mut self, node: NodeKey, settled: Option<u64>, position: Position) -> bool {
         self.at = position;
-        let end = match loss {
-            Loss::Restarted => None,
-            Loss::Silent(heard) => Some(End::Silent(Epoch(heard))),
-            Loss::Unheard => Some(End::Unheard(Epoch(0))),
-        };
+        let end = settled.map(|unix| End::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
         let is_done = self.displace_all(node, end);
         if is_done {
             self.orphan_wills(node, end);

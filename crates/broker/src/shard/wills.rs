@@ -20,6 +20,7 @@ use crate::migration::HandoffMessage;
 use crate::profile::OwnedProfile;
 use crate::replicated::notice::LoggedWill;
 use crate::replicated::request::{self, Body, Change, Extension, WillRequest};
+use crate::retained::Search;
 use crate::routes::Destination;
 use crate::session_log::{Header, encode_header};
 use crate::targets::Targets;
@@ -271,17 +272,32 @@ impl Shard {
 
     /// The stamp of a retained will of this shard. `None`: it comes from an earlier release, and has no end.
     pub(super) fn will_stamp(&self, will: &MessageRef<'_>, end: End, fx: &impl Effects) -> Option<Stamp> {
-        let started = self.outbox.wills.started;
-        matches!(end, End::Seen(_))
-            .then(|| end.stamp(will, fx.retained_stamp(will.topic), node_of(started), started))
+        matches!(end, End::Seen(_)).then(|| end.stamp(will, fx.retained_stamp(will.topic), false))
+    }
+
+    /// Retains a will of the Raft log. All nodes write the same stamp, unless one knows a later value of the lost process.
+    fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
+        let (message, started) = (will.message.view(), self.outbox.wills.started);
+        let known = fx.retained_stamp(message.topic);
+        let is_last = known.filter(|known| node_of(*known) == will.node).is_some_and(|known| {
+            let (mut search, mut found) =
+                (Search { filter: message.topic, after: None, messages_left: 1, looks_left: 2 }, Vec::new());
+            fx.retained(&mut search, &mut found);
+            // Another client may be the same device with a new id, and still be connected behind a split.
+            let is_own = found.first().is_some_and(|value| value.view().publisher == message.publisher);
+            (known.node == started.node && known < started)
+                || (is_own && (will.is_presumed || will.end.may_follow(known)))
+        });
+        let stamp = will.end.stamp(&message, known, is_last);
+        known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
     }
 
     /// The Raft log has queued the will for replicated sessions, and for the shared groups that have any.
     pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
-        let LoggedWill { message: whole, end, node, is_presumed, is_in_charge, .. } = will;
+        let LoggedWill { message: ref whole, is_presumed, is_in_charge, .. } = will;
         let message = whole.view();
         // A peer that this process has never reached does not count as cut off.
-        if self.registry.is_cut() || matches!(end, End::Unheard(_)) {
+        if self.registry.is_cut() || is_presumed {
             self.registry.note_will(message.publisher, fx.stamp(), is_presumed);
         }
         self.outbox.wills.published.insert(message.publisher, now);
@@ -292,14 +308,9 @@ impl Shard {
             return;
         }
         let (mut cache, mut targets) = (self.take_cache(), Targets::default());
-        // All nodes write the same stamp, unless one knows a later value of the lost process.
-        let mut is_retained = false;
-        if message.retain && self.subscriptions.destination.number() == 0 {
-            let known = fx.retained_stamp(message.topic);
-            let stamp = end.stamp(&message, known, node, self.outbox.wills.started);
-            is_retained =
-                known == Some(stamp) || self.retain(&message, Some(stamp), &mut cache, fx).1.is_some();
-        }
+        let is_retained = message.retain
+            && self.subscriptions.destination.number() == 0
+            && self.retain_logged_will(&will, fx);
         self.stats.messages_publish += u64::from(is_in_charge);
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
         if is_in_charge && targets.is_observed {
@@ -317,7 +328,7 @@ impl Shard {
         self.buffers.encode_cache = Some(cache);
         for group in targets.groups.iter().filter(|_| is_in_charge) {
             if group.candidates.iter().all(|candidate| candidate.destination != Destination::LOG) {
-                self.give_to_another(&shared_key(&group.name, &group.filter), &whole, HOPS_MAX, fx);
+                self.give_to_another(&shared_key(&group.name, &group.filter), whole, HOPS_MAX, fx);
             }
         }
     }

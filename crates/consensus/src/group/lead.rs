@@ -131,12 +131,11 @@ impl<M: Machine, T> Group<M, T> {
             if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + proposal.bytes.len() } else { sum }
         };
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
-        let mut heard = Vec::new();
+        let mut settled = Vec::new();
         for node in head.lost.iter().chain(&head.forgotten) {
-            let silence = self.peers.last_status(*node).map(|_| self.peers.silence(*node, now.at));
-            codec::put(&mut heard, &silence.map(|ms| now.unix.saturating_sub(ms)));
+            codec::put(&mut settled, &self.peers.settled(*node));
         }
-        codec::put(&mut entry, &(&head, Proposal::naming(rules, &heard)));
+        codec::put(&mut entry, &(&head, Proposal::naming(rules, &settled)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {

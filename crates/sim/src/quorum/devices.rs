@@ -189,6 +189,10 @@ impl Run<'_> {
             device.abandoned.note(world.now);
         }
         device.go_away(world);
+        if device.role == (Role::Presence { keeps_id: false }) {
+            // A paused node sees the end late, so the will would rightly come last.
+            device.away_until = world.hosts[conn.host].paused_until + 10;
+        }
         let delay = world.rng.random_range(0..delay_max);
         world.client_sends(conn.attempt, Vec::new(), true, delay);
     }

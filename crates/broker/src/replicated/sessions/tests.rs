@@ -172,9 +172,7 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 let position = Position { index, time, unix: time, own, is_author: false, rules, new_blobs };
                 sessions.begin(position);
                 sessions.apply(from, index - 1, proposal, position);
-                lost.into_iter().for_each(|node| {
-                    _ = sessions.lose(*node, consensus::Loss::Silent(position.unix), position)
-                });
+                lost.into_iter().for_each(|node| _ = sessions.lose(*node, Some(position.unix), position));
                 assert!(sessions.finish(position));
                 journal.extend(sessions.take_blobs());
             }

@@ -86,6 +86,22 @@ fn two_nodes_that_have_both_crashed_show_only_the_devices_as_online_that_have_re
 }
 
 #[test]
+fn a_will_whose_end_the_raft_log_has_missed_replaces_no_later_value() {
+    for new_at in [1, 2] {
+        let nodes = Cluster::new(3);
+        let old = online(&nodes[2], "old", 0);
+        nodes.wait(1_000);
+        // The node is cut off before its shard has sent the end of the connection.
+        drop(old);
+        let mut new = nodes[new_at].connect("new").open();
+        new.retain("state", "online");
+        nodes.cut(&[2]);
+        nodes.wait(SETTLE_MS);
+        assert_eq!(watcher(&nodes[0], "state").message().text, "online", "on node {new_at}");
+    }
+}
+
+#[test]
 fn the_will_of_a_dead_node_replaces_an_earlier_value_from_another_node() {
     let nodes = Cluster::new(3);
     let _device = nodes[1].connect("device").retained_will("state", "offline").open();
