@@ -146,7 +146,11 @@ fn messages_that_wait_for_a_will_displace_no_acknowledged_ones() {
 #[test]
 fn a_will_in_the_queue_of_a_returning_subscriber_comes_before_the_next_connection() {
     for is_in_memory in [false, true] {
-        let nodes = Cluster::with(1, |config| is_in_memory.then(|| config.in_memory()).unwrap_or_default());
+        let nodes = Cluster::with(1, |config| {
+            if is_in_memory {
+                config.in_memory();
+            }
+        });
         absent(&nodes[0], "s", "t/#", 1);
         let (mut other, connect) =
             (nodes[0].client("other"), || nodes[0].connect("device").will("t/a", "301").open());

@@ -22,7 +22,8 @@ fn all_show(nodes: &Cluster, expected: &str, story: &str) {
 
 #[test]
 fn a_will_replaces_no_value_from_after_the_end_of_its_node() {
-    let ends: [(&str, fn(&Node)); 4] = [
+    type Ending = fn(&Node);
+    let ends: [(&str, Ending); 4] = [
         ("stop", Node::stop),
         ("kill", Node::kill),
         ("silence", Node::freeze),
@@ -116,8 +117,11 @@ fn the_will_of_a_dead_node_replaces_an_earlier_value_from_another_node() {
 fn a_will_with_a_delay_keeps_the_time_of_its_connection() {
     for is_in_memory in [false, true] {
         for is_replaced in [false, true] {
-            let nodes =
-                Cluster::with(2, |config| is_in_memory.then(|| config.in_memory()).unwrap_or_default());
+            let nodes = Cluster::with(2, |config| {
+                if is_in_memory {
+                    config.in_memory();
+                }
+            });
             let mut old =
                 nodes[0].connect("old").expiry(600).will_delay(5).retained_will("state", "offline").open();
             old.retain("state", "online");
