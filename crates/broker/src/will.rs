@@ -16,6 +16,8 @@ const SILENT: u64 = 1 << 46;
 const AHEAD: u64 = 86_400_000 << 16;
 /// Milliseconds for which a connection may have lived after the time of [`End::Silent`], if its node has returned.
 const UNHEARD_MS: u64 = 1_000;
+/// Seconds for a client to connect again after a merge has ended its connection.
+pub(crate) const RETURN_SECS: u32 = 10;
 /// The stamp of a will has a writer from this number on, so it wins against another value with its time.
 const WRITER_MIN: u64 = !(u32::MAX as u64);
 

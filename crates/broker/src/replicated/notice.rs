@@ -23,7 +23,11 @@ pub struct Notices(pub(crate) Vec<Notice>);
 #[derive(Debug)]
 pub(crate) enum Notice {
     Mode(Mode),
-    HasRules3(bool),
+    /// `is_alone`: the other one of two nodes may have a history of its own.
+    History {
+        has_rules_3: bool,
+        is_alone: bool,
+    },
     Outlook(Outlook),
     /// `None`: any client id may have a session.
     Ids(Option<[IdFilter; 2]>),

@@ -171,6 +171,7 @@ pub(crate) struct WillCopies {
 pub(crate) struct Outbox {
     pub mode: Mode,
     pub has_rules_3: bool,
+    pub is_alone: bool,
     pub patience: Patience,
     /// The last change of the mode, or loss of notices.
     pub disturbed_at: Now,

@@ -117,7 +117,7 @@ pub struct Replica {
     /// As the shards have it: see [`Notice::Unwanted`].
     is_unwanted: bool,
     /// As the shards have it.
-    has_rules_3: bool,
+    history: Option<(bool, bool)>,
     /// As the shards have it.
     ids: Option<[IdFilter; 2]>,
     /// An entry with a subscription that another node has and this one has not, and since when.
@@ -154,7 +154,7 @@ impl Replica {
             shortages: Shortages::default(),
             rezoning: Rezoning::default(),
             is_unwanted: false,
-            has_rules_3: false,
+            history: None,
             ids: None,
             behind: None,
             left_out: None,
@@ -167,7 +167,6 @@ impl Replica {
         };
         replica.tell_all(|| Notice::Mode(mode));
         replica.tell_all(|| Notice::Unwanted(false));
-        replica.tell_all(|| Notice::HasRules3(false));
         replica
     }
 
@@ -581,8 +580,9 @@ impl Replica {
             self.tell_all(|| Notice::Mode(mode));
         }
         let has_rules_3 = self.sessions().has_rules_3();
-        if std::mem::replace(&mut self.has_rules_3, has_rules_3) != has_rules_3 {
-            self.tell_all(|| Notice::HasRules3(has_rules_3));
+        let is_alone = self.sessions().counters.forked_until == u64::MAX;
+        if self.history.replace((has_rules_3, is_alone)) != Some((has_rules_3, is_alone)) {
+            self.tell_all(|| Notice::History { has_rules_3, is_alone });
         }
         let outlook = self.group.outlook(now);
         if self.outlook.replace(outlook) != Some(outlook) {

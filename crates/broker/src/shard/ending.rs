@@ -134,8 +134,10 @@ impl Shard {
                 client.expiry = 0;
             }
             // The Raft log may have counted the connection as lost long before.
-            if cause == Cause::NoQuorum || !self.outbox.is_ready() {
-                self.retain_will_now(slot, now, fx);
+            let waited = if self.outbox.is_ready() { 0 } else { now.since(self.outbox.disturbed_at) };
+            let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
+            if is_due && (cause == Cause::NoQuorum || !self.outbox.is_ready()) {
+                self.retain_published_will(slot, now, fx);
             }
             let client = &self.clients[slot];
             // The Raft log does not know the cause, so it reports only sessions that have outlived their connections.

@@ -43,7 +43,9 @@ impl Shard {
                         self.outbox.wills.started = fx.stamp();
                     }
                 }
-                Notice::HasRules3(has_rules_3) => self.outbox.has_rules_3 = has_rules_3,
+                Notice::History { has_rules_3, is_alone } => {
+                    (self.outbox.has_rules_3, self.outbox.is_alone) = (has_rules_3, is_alone)
+                }
                 Notice::Outlook(outlook) => self.outbox.patience.set(outlook, now),
                 Notice::Scarcity(scarcity) => self.outbox.scarcity = scarcity,
                 Notice::Weights(weights) => self.outbox.weights = weights,

@@ -24,7 +24,7 @@ use crate::retained::Search;
 use crate::routes::Destination;
 use crate::session_log::{Header, encode_header};
 use crate::targets::Targets;
-use crate::will::{End, Will, node_of};
+use crate::will::{End, RETURN_SECS, Will, node_of};
 
 /// Wills that one sweep sends.
 const SWEEP_MAX: usize = 4_096;
@@ -129,7 +129,12 @@ impl Shard {
     /// Others have published the will of a client that is still connected. It has to announce itself again.
     pub(super) fn will_was_published(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         if self.clients[slot].is_connected() {
-            self.retain_will_now(slot, now, fx);
+            self.retain_published_will(slot, now, fx);
+            // The merge may import nothing of that publication, so the will comes again unless its client returns.
+            if let Some(will) = self.clients[slot].will.as_mut().filter(|_| self.outbox.is_alone) {
+                will.delay = RETURN_SECS;
+                self.hold_will(slot, now, fx);
+            }
             self.clients[slot].will = None;
             self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
         }
@@ -157,15 +162,19 @@ impl Shard {
         }
     }
 
-    /// Retains a will whose publication is left to others. They do not know that its connection has lasted until now.
-    pub(super) fn retain_will_now(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Retains a will that others have published. They do not know that its connection has lasted until now.
+    pub(super) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let open = self.clients[slot].will.clone();
         self.end_will(slot, fx);
-        let Some(will) = self.will_for_log(slot, now, fx) else { return };
+        let will = self.will_for_log(slot, now, fx);
+        self.clients[slot].will = open;
+        let Some(will) = will else { return };
         let message = MessageRef { created: fx.epoch(), ..will.message.0.view() };
         // A value of another node may be that of the client's next connection.
-        let is_own = |known: Stamp| known.node == self.outbox.wills.started.node;
+        let own = fx.stamp().node;
+        let is_own = |known: Stamp| known.node == own;
         let is_last = message.retain && fx.retained_stamp(message.topic).is_some_and(is_own);
-        if is_last && will.delay == 0 && !self.is_delayed(message.topic) {
+        if is_last && !self.is_delayed(message.topic) {
             let stamp = self.will_stamp(&message, End::of(&will.message.0), fx);
             self.retain(&message, stamp, &mut Default::default(), fx);
         }

@@ -15,7 +15,7 @@ use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
 use crate::replicated::request::{Body, Extension, Will, WillRequest};
 use crate::replicated::session::{Parting, Session};
-use crate::will::End;
+use crate::will::{End, RETURN_SECS};
 
 /// Milliseconds for which the clients of a lost node can connect again, and the node can return.
 const GRACE_MS: u64 = 7_000;
@@ -199,7 +199,8 @@ impl Sessions {
         for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
             let session = &self.table[slot];
             if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
-                self.update(slot, |session| session.will = None);
+                // The import leaves that will out, so it is published here unless its client returns.
+                self.table[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
                 self.displace(slot, Cause::NoQuorum, Parting::Disconnected);
             }
         }

@@ -186,8 +186,8 @@ fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
 }
 
 #[test]
-fn a_merge_gives_a_persistent_subscriber_no_will_behind_the_return_of_its_device() {
-    for (at, expiry) in [(0, 0), (0, 600), (1, 0), (1, 600)] {
+fn a_persistent_subscriber_ends_with_the_true_state_of_a_device_after_a_merge() {
+    for (at, expiry, returns) in (0..8).map(|bits| (bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)) {
         let nodes = Cluster::new(2);
         absent(&nodes[0], "archive", "state", 1);
         let mut device = online(&nodes[at], "device", expiry);
@@ -198,20 +198,23 @@ fn a_merge_gives_a_persistent_subscriber_no_will_behind_the_return_of_its_device
         nodes.iter().for_each(|node| absent(node, "other", "t", 1));
         nodes.heal();
         assert_eq!(device.ended(), Some(Reason::ServerBusy));
-        let mut device = online(&nodes[at], "device", expiry);
+        let mut device = returns.then(|| online(&nodes[at], "device", expiry));
         nodes.wait(SETTLE_MS);
-        device.ping();
+        device.iter_mut().for_each(Client::ping);
         let mut archive = resumed(&nodes[0], "archive");
         let last = std::iter::from_fn(|| archive.message_within(1_000)).last().expect("a message");
-        assert_eq!(last.text, "online", "node {at}, expiry {expiry}");
+        assert_eq!(last.text, if returns { "online" } else { "offline" }, "node {at}, expiry {expiry}");
     }
 }
 
 #[test]
 fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
-    for (expiry, is_noticed) in [(0, false), (0, true), (600, false), (600, true)] {
+    for (expiry, delay, is_noticed) in
+        (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0))
+    {
         let nodes = Cluster::new(3);
-        let mut device = online(&nodes[2], "device", expiry);
+        let connect = nodes[2].connect("device").expiry(expiry).will_delay(delay);
+        let mut device = connect.retained_will("state", "offline").open();
         nodes.wait(1_000);
         nodes.cut(&[2]);
         nodes.wait(SETTLE_MS);
@@ -219,7 +222,7 @@ fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
         let _silent = (!is_noticed).then_some(device);
         nodes.wait(1_000);
         nodes.heal();
-        all_show(&nodes, "offline", &format!("expiry {expiry}, noticed: {is_noticed}"));
+        all_show(&nodes, "offline", &format!("expiry {expiry}, delay {delay}, noticed: {is_noticed}"));
     }
 }
 
