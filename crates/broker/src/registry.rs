@@ -41,9 +41,9 @@ pub struct Registry {
     /// Client ids whose last session has ended on this shard while a node out of reach has an older one, with the claim of that
     /// last session.
     ended: HashMap<Arc<str>, Stamp, FixedState>,
-    /// The hashes of the client ids whose wills were published while a node is out of reach, with the time of that, and
-    /// whether only the loss of its node was the cause.
-    wills: HashMap<u64, (Stamp, bool), FixedState>,
+    /// The hashes of the client ids whose wills were published while a node is out of reach, and whether only the loss
+    /// of their node was the cause.
+    wills: HashMap<u64, bool, FixedState>,
     /// The last return of a node.
     reunited: Stamp,
 }
@@ -175,10 +175,10 @@ impl Registry {
     }
 
     /// Notes the publication of a will whose client may be connected to a node out of reach.
-    pub(crate) fn note_will(&mut self, client: &[u8], now: Stamp, is_presumed: bool) {
+    pub(crate) fn note_will(&mut self, client: &[u8], is_presumed: bool) {
         let client = self.hasher.hash_one(client);
         if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
-            self.wills.insert(client, (now, is_presumed));
+            self.wills.insert(client, is_presumed);
         }
     }
 
@@ -195,10 +195,10 @@ impl Registry {
         claim < self.reunited
     }
 
-    /// If a will of the client was published after this claim: whether only the loss of its node was the cause.
-    pub(crate) fn will_since(&self, client: &str, claim: Stamp) -> Option<bool> {
-        let (published, is_presumed) = self.wills.get(&self.hasher.hash_one(client.as_bytes()))?;
-        (*published > claim).then_some(*is_presumed)
+    /// If a will of the client was published: whether only the loss of its node was the cause. Its subscribers have missed any
+    /// announcement behind the split, also a later one.
+    pub(crate) fn take_will(&mut self, client: &str) -> Option<bool> {
+        self.wills.remove(&self.hasher.hash_one(client.as_bytes()))
     }
 
     /// Every node can be reached again, and has been told of sessions that have ended.

@@ -9,7 +9,7 @@ use mqtt::Message;
 use super::{Mailbox, QueuedMessage};
 use crate::will::client_hash;
 
-/// Stands for all clients, in a queue whose messages are not known.
+/// Stands for all clients, in a queue whose messages are not known. Only retained messages wait for that, as they tell a state.
 pub(crate) const ANY_CLIENT: u64 = 0;
 /// The messages of QoS 0 that wait for wills in one mailbox, and their bytes.
 const FOLLOWERS_MAX: usize = 65_536;
@@ -75,9 +75,9 @@ impl Mailbox {
     }
 
     /// The position behind the last will of a client, in the queue of a replicated session.
-    pub(crate) fn will_end(&self, client: u64) -> Option<u64> {
+    pub(crate) fn will_end(&self, client: u64, is_retained: bool) -> Option<u64> {
         let ends = &self.wills()?.ends;
-        ends.get(&client).max(ends.get(&ANY_CLIENT)).copied()
+        ends.get(&client).max(ends.get(&ANY_CLIENT).filter(|_| is_retained)).copied()
     }
 
     /// The number and the bytes of the messages that wait for wills. They do not count towards the limits of the zone.

@@ -9,7 +9,7 @@ use consensus::codec::{self, Raw};
 use consensus::{Blob, Contents, Draft, Fork, NodeKey, Position};
 
 use super::backlog::{Backlog, BlockPool};
-use super::item::{Item, PRESUMED_WILL};
+use super::item::{Item, PRESUMED_WILL, WILL};
 use super::queue::{Queue, packet_id};
 use super::request::{Adopted, Checked, Extension, Past, Recipient, Request, Terms};
 use super::session::{Parting, Presence, Session};
@@ -296,7 +296,9 @@ fn encode(messages: &Contents, queues: &[Vec<Addressed>]) -> Vec<u8> {
             false => Recipient::Session { id: name, options: item.options, group: item.group },
         });
         if let Some(bytes) = bytes {
-            Extension::Imported(Checked(bytes), recipients.collect()).put(&mut out);
+            let is_will =
+                queues.iter().any(|Addressed { item, .. }| (item.group, item.affinity) == (0, WILL));
+            Extension::Imported(Checked(bytes), recipients.collect(), is_will).put(&mut out);
         }
     }
     out

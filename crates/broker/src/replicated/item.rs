@@ -22,8 +22,10 @@ pub(crate) struct Item {
     pub affinity: u32,
 }
 
-/// In place of the affinity of a plain item: it is the will of a connection on the other one of two nodes, which may be alive.
+/// In place of the affinity of a plain item, while one of two nodes is alone: it is the will of a connection on the other node, which
+/// may be alive, or any other will.
 pub(crate) const PRESUMED_WILL: u32 = 1;
+pub(crate) const WILL: u32 = 2;
 
 /// Names a record of a buffer. After a change of history another one may have its position, but not its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use consensus::Blob;
 use consensus::codec::{self, Raw};
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
-use mqtt::{Message, Now};
+use mqtt::{Message, MessageRef, Now};
 
 use super::admission::{Allowance, FilterSums, Scarcity};
 use super::feed::{Feed, Fetches, Reader};
@@ -302,12 +302,14 @@ impl Outbox {
 
     /// True if a message of QoS 0 for a client has to wait for earlier ones, or for a will of its publisher.
     #[cold]
-    pub fn holds_qos0(&mut self, slot: u32, mailbox: &Mailbox, publisher: &[u8]) -> bool {
-        let client = client_hash(publisher);
+    pub fn holds_qos0(&mut self, slot: u32, mailbox: &Mailbox, message: &MessageRef<'_>) -> bool {
+        let client = client_hash(message.publisher);
         let Some(&mut Attachment { sent, .. }) = self.attachment(slot) else {
             return mailbox.has_qos0() || mailbox.has_will_of(client);
         };
-        let Some(end) = mailbox.will_end(client).filter(|end| sent < *end) else { return mailbox.has_qos0() };
+        let Some(end) = mailbox.will_end(client, message.retain).filter(|end| sent < *end) else {
+            return mailbox.has_qos0();
+        };
         self.hold_live_until(slot, end);
         true
     }
@@ -411,7 +413,7 @@ impl Outbox {
             .then(|| self.refusal(self.staged_message()?.topic))?
     }
 
-    fn staged_message(&self) -> Option<mqtt::MessageRef<'_>> {
+    fn staged_message(&self) -> Option<MessageRef<'_>> {
         mqtt::message::decode(crate::frame::parse(&self.staged)?.message).ok()
     }
 

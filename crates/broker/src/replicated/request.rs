@@ -87,8 +87,8 @@ pub(crate) enum Extension<'a> {
         #[serde(deserialize_with = "codec::or_default")]
         past: Option<Past>,
     },
-    /// A message from another history.
-    Imported(Checked<'a>, Vec<Recipient<'a>>),
+    /// A message from another history, and whether it is a will. With rules 3 that is dropped if its client is connected.
+    Imported(Checked<'a>, Vec<Recipient<'a>>, #[serde(deserialize_with = "codec::or_default")] bool),
     /// The node that went on alone has company again.
     Reunited,
     Will(#[serde(borrow)] WillRequest<'a>),

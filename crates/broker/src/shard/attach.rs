@@ -256,7 +256,7 @@ impl Shard {
         }
         let client = &mut self.clients[slot];
         (client.is_replicated, client.info.created_at) = (true, created_at);
-        // Any message of the backlog may be a will. If it has none of QoS 0, few of them come meanwhile, so they can all wait.
+        // Any message of the backlog may be a will. It also has the QoS 0 of the absence, so new ones wait for it in any case if they are many.
         if backlog.len > 0 && client.zone.mqueue_store_qos0 {
             client.mailbox.note_logged_will(ANY_CLIENT, sent..backlog.end);
             client.mailbox.set_elsewhere(backlog.len as usize, false);

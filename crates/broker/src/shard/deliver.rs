@@ -170,7 +170,7 @@ impl Shard {
             }
             let is_next = match options.qos {
                 0 if !client.mailbox.may_hold_qos0() => true,
-                0 => !self.outbox.holds_qos0(slot, &client.mailbox, message.publisher),
+                0 => !self.outbox.holds_qos0(slot, &client.mailbox, message),
                 _ => client.mailbox.is_empty(),
             };
             if is_next && !is_slow && (options.qos == 0 || session.has_capacity()) {

@@ -118,7 +118,7 @@ impl Shard {
         if !self.registry.is_from_split(claim) {
             return;
         }
-        if let Some(is_presumed) = self.registry.will_since(client, claim) {
+        if let Some(is_presumed) = self.registry.take_will(client) {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // The will of an older connection would come after the messages of that one.
@@ -264,7 +264,7 @@ impl Shard {
         let (message, staged) =
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
         if self.registry.is_cut() {
-            self.registry.note_will(client.as_bytes(), fx.stamp(), false);
+            self.registry.note_will(client.as_bytes(), false);
         }
         self.source.will_of = owner;
         self.publish_own(&message, Some(End::of(&will.message)), fx);
@@ -307,7 +307,7 @@ impl Shard {
         let message = whole.view();
         // A peer that this process has never reached does not count as cut off.
         if self.registry.is_cut() || is_presumed {
-            self.registry.note_will(message.publisher, fx.stamp(), is_presumed);
+            self.registry.note_will(message.publisher, is_presumed);
         }
         self.outbox.wills.published.insert(message.publisher, now);
         if self.is_delayed(message.topic) {

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::{DueWill, FanOut, Sessions};
 use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
-use crate::replicated::item::{Arrival, Item, PRESUMED_WILL, Stored};
+use crate::replicated::item::{Arrival, Item, PRESUMED_WILL, Stored, WILL};
 use crate::replicated::notice::{LoggedWill, Notice};
 use crate::replicated::queue::Queue;
 use crate::replicated::request::{Checked, Publisher};
@@ -77,10 +77,9 @@ impl Sessions {
             let earlier = self.fan_out.take();
             let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
             self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
-            self.fan_out = self.queue_plain(
-                Publication { messages: &messages, view, seen, is_ordered, affinity: 0 },
-                earlier,
-            );
+            let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_mark(WILL) } else { 0 };
+            self.fan_out = self
+                .queue_plain(Publication { messages: &messages, view, seen, is_ordered, affinity }, earlier);
             if self.fan_out.is_some() {
                 return;
             }
@@ -88,6 +87,11 @@ impl Sessions {
         for (name, filter, pick) in frame.picks() {
             self.queue_shared(&shared_key(name, filter), pick, frame.head.reach, &messages[0]);
         }
+    }
+
+    /// Only an import needs the mark of a will.
+    fn will_mark(&self, kind: u32) -> u32 {
+        if self.has_rules_3() && self.counters.forked_until == u64::MAX { kind } else { 0 }
     }
 
     /// Removes messages that have reached their client, by their packet identifiers.
@@ -169,7 +173,7 @@ impl Sessions {
         let arrival = [Arrival::new(*address, message.as_bytes(), &encoded)];
         let view = encoded.message();
         let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
-        let affinity = if is_presumed && self.counters.forked_until == u64::MAX { PRESUMED_WILL } else { 0 };
+        let affinity = self.will_mark(if is_presumed { PRESUMED_WILL } else { WILL });
         let is_ordered = view.qos > QoS::AtMostOnce;
         let publication = Publication { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
         *fan_out = self.queue_plain(publication, fan_out.take());

@@ -78,7 +78,10 @@ impl Sessions {
                     self.remove_passed(slot, end);
                 }
             }
-            Extension::Imported(message, recipients) => {
+            Extension::Imported(will, _, true) if self.has_rules_3() && self.has_returned(will) => {
+                self.work.has_new_rules = true
+            }
+            Extension::Imported(message, recipients, _) => {
                 if let Some(stored) = message.stored(others.whole) {
                     recipients.iter().for_each(|recipient| self.queue_imported(stored, recipient));
                 }

@@ -13,7 +13,7 @@ use crate::Cause;
 use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
-use crate::replicated::request::{Body, Extension, Will, WillRequest};
+use crate::replicated::request::{Body, Checked, Extension, Will, WillRequest};
 use crate::replicated::session::{Parting, Session};
 use crate::will::{End, RETURN_SECS};
 
@@ -191,6 +191,15 @@ impl Sessions {
             }
             WillRequest::Lost { node, for_ms, entry } => self.end_false_wills(node, for_ms, entry),
         }
+    }
+
+    /// True if the client of a will has a connection, whose messages that will would follow.
+    pub(super) fn has_returned(&self, will: Checked<'_>) -> bool {
+        let id = mqtt::message::decode(will.0).ok().and_then(|will| str::from_utf8(will.publisher).ok());
+        id.is_some_and(|id| {
+            self.table.find(id).is_some_and(|slot| self.table[slot].is_attached())
+                || self.wills.copies.get(id).is_some_and(|copy| copy.due_at.is_none())
+        })
     }
 
     /// Ends the connections whose wills another history has published.

@@ -158,7 +158,10 @@ fn a_will_in_the_queue_of_a_returning_subscriber_comes_before_the_next_connectio
         drop(connect());
         nodes.wait(10_000);
         let (mut subscriber, mut device) = (resumed(&nodes[0], "s"), connect());
-        device.publish("t/a", "302", 0);
-        assert_eq!(subscriber.texts(302), numbers(1..=302), "memory: {is_in_memory}");
+        other.publish("t/b", "unrelated", 0);
+        device.retain_at_most_once("t/a", "302");
+        let mut all = subscriber.texts(303);
+        assert_eq!(all.remove(32), "unrelated");
+        assert_eq!(all, numbers(1..=302), "memory: {is_in_memory}");
     }
 }

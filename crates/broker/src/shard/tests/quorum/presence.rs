@@ -208,6 +208,30 @@ fn a_persistent_subscriber_ends_with_the_true_state_of_a_device_after_a_merge() 
 }
 
 #[test]
+fn a_persistent_subscriber_ends_with_the_return_of_a_device_that_has_changed_sides() {
+    for (from, expiry) in [(0, 0), (0, 600), (1, 0), (1, 600)] {
+        let nodes = Cluster::new(2);
+        absent(&nodes[0], "archive", "state", 1);
+        let old = online(&nodes[from], "device", expiry);
+        nodes.wait(1_000);
+        nodes.cut(&[0]);
+        nodes.wait(SETTLE_MS);
+        drop(old);
+        nodes.wait(100);
+        let mut device = online(&nodes[1 - from], "device", expiry);
+        nodes.wait(1_000);
+        nodes.heal();
+        assert_eq!(device.ended(), Some(Reason::ServerBusy));
+        nodes.wait(1_000);
+        let _device = online(&nodes[1 - from], "device", expiry);
+        nodes.wait(SETTLE_MS);
+        let mut archive = resumed(&nodes[0], "archive");
+        let last = std::iter::from_fn(|| archive.message_within(1_000)).last().expect("a message");
+        assert_eq!(last.text, "online", "from node {from}, expiry {expiry}");
+    }
+}
+
+#[test]
 fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
     for (expiry, delay, is_noticed) in
         (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0))

@@ -266,6 +266,11 @@ impl Client {
         self.publish_packet(packet::Publish { retain: true, ..publish });
     }
 
+    pub fn retain_at_most_once(&mut self, topic: &str, payload: &str) {
+        let publish = packet::Publish { retain: true, ..self.new_publish(topic, payload, 0) };
+        self.send(|version, bytes| packet::Packet::Publish(publish).encode(version, bytes));
+    }
+
     /// Publishes a message with QoS 1 that expires after so many seconds.
     #[track_caller]
     pub fn publish_expiring(&mut self, topic: &str, payload: &str, secs: u32) {
