@@ -166,7 +166,9 @@ impl Sessions {
             }
             WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
                 wills.published.insert(node, stamp);
-                wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp);
+                // A will with the stamp 0 belongs to no connection any more, and the other history did not have it.
+                let first = u64::from(self.counters.rules >= RULES_3);
+                wills.remove_all(|copy| copy.node == node && (first..=stamp).contains(&copy.stamp));
                 wills.is_renewed &= self.at.own != Some(node);
             }
             WillRequest::Published(..) => {}
