@@ -33,7 +33,7 @@ await step("settings show the changed lines, pending edits and broken files", as
   // These are the lines of lib.sh and dashboard.sh.
   const changed = `dashboard.listener.http listener.ssl.external listener.tcp.external listener.tcp.internal listener.ws.external
     listener.ws.external.mqtt_path listener.wss.external management.listener.http module.slow_subs.threshold
-    node.cookie node.dist_use_interface node.name zone.external.max_mqueue_bytes zone.external.max_mqueue_len`;
+    mqtt.session_alone_after node.cookie node.dist_use_interface node.name zone.external.max_mqueue_bytes zone.external.max_mqueue_len`;
   assert.deepEqual(await card("Settings of all nodes").locator("td b").allTextContents(), changed.split(/\s+/));
   assert.doesNotMatch(await page.locator("main").innerText(), /`/);
   const before = b.read("etc/emqx.conf");

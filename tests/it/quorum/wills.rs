@@ -68,21 +68,21 @@ fn an_offline_session_gets_the_events_of_clients() {
 fn a_crash_shows_only_the_devices_as_offline_that_have_not_returned() {
     let mut nodes = quorum(1);
     let online = |node: &Node, id: &str, topic: &str| {
-        let mut device = node.connect(id).will(topic, "offline", 1, true).open();
+        let mut device = node.connect(id).will(topic, &format!("will of {topic}"), 1, true).open();
         device.retain(topic, "online");
         device
     };
-    let _old = [online(&nodes[0], "first-id", "state/back"), online(&nodes[0], "gone", "state/gone")];
-    ["first-id", "gone"].into_iter().for_each(|id| is_in_journal(&nodes[0], id));
     absent(&nodes[0], "archive", "state/#", 1);
+    let _old = [online(&nodes[0], "first-id", "state/back"), online(&nodes[0], "gone", "state/gone")];
+    ["will of state/back", "will of state/gone"].into_iter().for_each(|will| is_in_journal(&nodes[0], will));
     nodes[0].kill();
     nodes[0].start();
     let _new = online(&nodes[0], "second-id", "state/back");
     let mut archive = resumed(&nodes[0], "archive");
-    let texts = [(); 3].map(|()| archive.message_within(3 * QUIET).expect("a message").text());
-    assert_eq!(texts.iter().filter(|text| *text == "offline").count(), 2, "both wills are published");
+    let texts = [(); 5].map(|()| archive.message_within(3 * QUIET).expect("a message").text());
+    assert_eq!(texts.iter().filter(|text| text.starts_with("will")).count(), 2, "both wills are published");
     let shown = |topic: &str| watcher(&nodes[0], topic).message().text();
-    until("the will is retained", || shown("state/gone") == "offline");
+    until("the will is retained", || shown("state/gone") == "will of state/gone");
     assert_eq!(shown("state/back"), "online");
 }
 

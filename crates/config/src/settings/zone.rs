@@ -128,9 +128,9 @@ settings! {
         /// acknowledged when it is there.
         session_durability: SessionDurability = choice([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
             ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "memory" @ Restart];
-        /// Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its
-        /// connection ends without the answer, so that it tries again. `auto` is 5 s without a quorum, 30 s for a stalled disk or
-        /// an election, and as long as one of two nodes needs to go on alone.
+        /// Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries
+        /// again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on
+        /// alone.
         session_quorum_wait: Option<Duration> = |it| (!it.is("auto")).then(|| duration(it)),
             ["zone.$name.session_quorum_wait": DurationOr["auto"] else "mqtt.session_quorum_wait" = "auto"];
         /// Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.

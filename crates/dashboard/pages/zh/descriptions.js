@@ -111,8 +111,8 @@ export const descriptions = {
   "Allows shared subscriptions (`$share/…`, `$queue/…`).": "允许共享订阅（`$share/…`、`$queue/…`）。",
   "Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is acknowledged when it is there.":
     "持久会话的存放位置：内存（`memory`）；同时存于本节点磁盘（`local`），崩溃后可恢复；或集群的多个磁盘（`quorum`），节点丢失后仍在。消息存入该处后才被确认。",
-  "Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its connection ends without the answer, so that it tries again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on alone.":
-    "会话尚未落盘时客户端等待响应的时间。超时后以 0x97 拒绝，或不响应而断开连接，使其重试。`auto` 表示：没有多数派时等待 5 秒，磁盘停顿或选举时等待 30 秒，双节点之一即将独自继续时则一直等到那时。",
+  "Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on alone.":
+    "客户端等待多数派落盘的时间。超时后以 0x97 拒绝，或断开连接，使其重试。`auto` 表示：没有多数派时等待 5 秒，磁盘停顿或选举时等待 30 秒，双节点之一即将独自继续时则一直等到那时。",
   "Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.":
     "允许排他订阅（`$exclusive/…`）：集群中同一时间只有一个客户端能订阅该过滤器。",
   "Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.":
@@ -1005,8 +1005,8 @@ export const descriptions = {
     "停止节点的最长时间，其间客户端和会话迁往其他节点。无需移交时节点立即停止。应小于进程被强制终止前的时间，如 Pod 的宽限期。",
   "Time at the beginning of a stop in which `/ready` answers 503 while the node still serves and admits clients. Choose the time that the load balancer needs to take a node out.":
     "停止开始后的一段时间：`/ready` 返回 503，但节点仍提供服务并接受客户端。请设为负载均衡器摘除节点所需的时间。",
-  "Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait for it.":
-    "节点停止时，其客户端连到其他节点的时限，超时则发布遗嘱。停止过程不等待这段时间。",
+  "Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait for it. With `0s` the stopping node publishes them at once.":
+    "节点停止时，其客户端连到其他节点的时限，超时则发布遗嘱。停止过程不等待这段时间。设为 `0s` 时由停止的节点立即发布。",
   "Lists the settings of all running nodes, and says whether they agree.": "列出所有运行中节点的配置，并说明是否一致。",
   "Changes values for the whole cluster, all or none. Fields: set, unset, remove, dry_run.":
     "修改整个集群的配置，全部生效或全部不生效。字段：set、unset、remove、dry_run。",
