@@ -165,6 +165,8 @@ pub(crate) struct WillCopies {
     pub published: PublishedWills,
     /// A stamp from the start of this process.
     pub started: Stamp,
+    /// The beginning and the end of the last time without a leader.
+    pub outage: (Now, Option<Now>),
 }
 
 #[derive(Default)]

@@ -134,7 +134,7 @@ impl Shard {
                 client.expiry = 0;
             }
             // The Raft log may have counted the connection as lost long before.
-            let waited = if self.outbox.is_ready() { 0 } else { now.since(self.outbox.disturbed_at) };
+            let waited = self.outbox.wills.outage.1.unwrap_or(now).since(self.outbox.wills.outage.0);
             let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
             if is_due && (cause == Cause::NoQuorum || !self.outbox.is_ready()) {
                 self.retain_published_will(slot, now, fx);

@@ -193,13 +193,10 @@ impl Shard {
             (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.answered(client, from, is_taken),
             (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
             (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
-                match slot.filter(|slot| self.clients[*slot].stamp == claim) {
-                    // The Raft log ends a replicated connection that it has lost, so that its client reconnects only once.
-                    Some(slot) if is_presumed && self.clients[slot].is_replicated => {
-                        self.retain_published_will(slot, now, fx)
-                    }
-                    Some(slot) => self.will_was_published(slot, now, fx),
-                    None => {}
+                // The Raft log ends a replicated connection that it has lost, so that its client reconnects only once.
+                let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated);
+                if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
+                    self.will_was_published(slot, now, fx);
                 }
             }
             (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}

@@ -16,7 +16,7 @@ use crate::effects::{Effects, Extent, Ticket};
 use crate::event::Cause;
 use crate::frame::{self, Head, Reach};
 use crate::pending::Pending;
-use crate::replicated::notice::{Answer, Counted, Held, Notice};
+use crate::replicated::notice::{Answer, Counted, Held, Mode, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::packet_id;
 use crate::replicated::request::{self, Address, Change, Extension, Publisher};
@@ -38,9 +38,14 @@ impl Shard {
         for notice in notices.0 {
             match notice {
                 Notice::Mode(mode) => {
+                    match (self.outbox.is_ready(), mode == Mode::Ready) {
+                        (true, false) => self.outbox.wills.outage = (now, None),
+                        (false, true) => self.outbox.wills.outage.1 = Some(now),
+                        _ => {}
+                    }
                     (self.outbox.mode, self.outbox.disturbed_at) = (mode, now);
                     if self.outbox.wills.started == Default::default() {
-                        self.outbox.wills.started = fx.stamp();
+                        (self.outbox.wills.started, self.outbox.wills.outage.0) = (fx.stamp(), now);
                     }
                 }
                 Notice::History { has_rules_3, is_alone } => {

@@ -232,6 +232,22 @@ fn a_persistent_subscriber_ends_with_the_return_of_a_device_that_has_changed_sid
 }
 
 #[test]
+fn a_device_that_has_reconnected_during_a_split_stays_online() {
+    for at in [0, 1] {
+        let nodes = Cluster::new(2);
+        let _old = online(&nodes[at], "device", 600);
+        nodes.cut(&[0]);
+        nodes.wait(SETTLE_MS);
+        let mut device = online(&nodes[at], "device", 600);
+        absent(&nodes[1 - at], "other", "t", 1);
+        nodes.heal();
+        let is_dismissed = device.packet_within(SETTLE_MS).is_some();
+        let _device = if is_dismissed { online(&nodes[at], "device", 600) } else { device };
+        all_show(&nodes, "online", &format!("node {at}"));
+    }
+}
+
+#[test]
 fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
     for (expiry, delay, is_noticed) in
         (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0))
