@@ -45,9 +45,9 @@ impl Sessions {
             facts: _,
             node,
             presence,
-            // That of this history. A new session gets the time of the import, by which `import.rs` knows that it lacks all messages.
+            // The time stays. A new session gets the time of the import, by which `import.rs` knows that it lacks all messages.
             created_at: _,
-            // That of this history, as it numbers one of its entries.
+            // The value stays, as it numbers an entry of this history.
             attached_in: _,
             // The filters of both. A filter gets the options that the client has set last, or else those with the higher QoS.
             subscriptions,
