@@ -1,8 +1,10 @@
 //! `etc/plugins/emqx_web_hook.conf`: events of clients and messages for a web server. The plugin checks URL, headers and rules, so that
 //! a mistake in them does not keep a node from starting.
 
+use std::time::Duration;
+
 use super::back_ends::server::BackEndTls;
-use crate::reader::{Setting, bytes, choice, flag, secret, string};
+use crate::reader::{Setting, bytes, choice, duration, flag, secret, string};
 use crate::switches::Switches;
 use crate::table::settings;
 use crate::value::{self, Secret};
@@ -35,6 +37,11 @@ settings! {
         pool_size: usize = |it| value::number::<usize>(&string(it)).unwrap_or(0).max(1), ["web.hook.pool_size": Integer = "32"];
         /// Sends the requests of further clients on a connection before the answer has come.
         pipelining: bool = flag, ["web.hook.enable_pipelining": Boolean = "true"];
+        /// Time for the web server to answer. A request without an answer is repeated.
+        request_timeout: Duration = duration, ["web.hook.request_timeout": Duration = "5s"];
+        /// Age at which a waiting event is given up.
+        request_ttl: Option<Duration> = |it| (!it.is("infinity")).then(|| duration(it)),
+            ["web.hook.request_ttl": DurationOr["infinity"] = "infinity"];
         /// With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.
         is_at_least_once: bool = |it| it.is("at_least_once"),
             ["web.hook.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
