@@ -3,21 +3,17 @@
 use std::time::Duration;
 
 use integration::bridge::{BridgeStatus, BridgeSubscription, Change, ChangeError};
-use integration::delivery::DeadLetter;
 use integration::sinks::mqtt::echoes::Claim;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-use crate::rest::paging::{self, Part, Slice};
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, query, query_table,
+    Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 
 /// A change may wait for the other broker.
 const CHANGE_LIMIT: Duration = Duration::from_secs(25);
-/// A dead letter shows so many bytes of its payload.
-const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/bridges" list, "Lists the bridges of all running nodes, with their backlogs and errors." -> Vec<BridgeStatus>;
@@ -29,16 +25,12 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     DELETE "/api/v4/nodes/{node}/bridges/{name}/forwards/{topic}" delete(Change::DeleteForward), "Ends the forwarding of a filter." -> Done;
     POST "/api/v4/nodes/{node}/bridges/{name}/subscriptions" add_subscription, "Subscribes at the other broker, until the plugin is reloaded." (BridgeSubscription) -> Done;
     DELETE "/api/v4/nodes/{node}/bridges/{name}/subscriptions/{topic}" delete(Change::DeleteSubscription), "Unsubscribes at the other broker." -> Done;
-    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" dead_letters, "Lists the messages that the other broker has refused, the newest first." -> Listing<RefusedMessage>;
-    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" change(Change::ResendDeadLetters), "Queues the refused messages again." -> Done;
-    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" change(Change::DeleteDeadLetters), "Deletes the refused messages." -> Done;
 };
 
 query_table! {
     "Bridges" ListBridges -> Vec<BridgeStatus> = |admin| admin.integration.bridges.list().await;
     "ChangeBridge" ChangeBridge(name: String, change: Change) -> std::result::Result<bool, ChangeError> =
         |admin| admin.integration.bridges.change(&name, change).await;
-    "BridgeDeadLetters" ListRefused(name: String, part: Part) -> Slice<RefusedMessage> = |admin| local_refused(admin, &name, part).await;
     /// The bridges of other nodes send this query.
     "BridgeEchoes" ClaimEchoes(claim: Claim) -> Option<Vec<bool>> = |_| claim.answer();
 }
@@ -47,19 +39,6 @@ query_table! {
 struct BridgeForward {
     /// A topic filter, which may be shared.
     topic: String,
-}
-
-/// A dead letter of a bridge.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct RefusedMessage {
-    pub id: u64,
-    /// Time of the refusal, in milliseconds since 1970.
-    pub time: u64,
-    pub error: String,
-    /// The topic at the other broker.
-    pub target: String,
-    /// The first 16 KiB.
-    pub payload: String,
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
@@ -71,7 +50,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&find(admin, &request).await?)
 }
 
-async fn find(admin: &Admin, request: &Request) -> Result<BridgeStatus> {
+pub(super) async fn find(admin: &Admin, request: &Request) -> Result<BridgeStatus> {
     let (name, all) = (request.path_part("name"), query::one(admin, request.one_node(), ListBridges).await?);
     all.into_iter().find(|bridge| bridge.name == name).ok_or_else(|| not_found(&name))
 }
@@ -105,32 +84,4 @@ async fn change(admin: &Admin, change: Change, request: Request) -> Result<Answe
         Err(ChangeError::NotFound) => Err(not_found(&name)),
         Err(ChangeError::Failed(why)) => Err(Refusal::new(Code::Unknown, "failed", why)),
     }
-}
-
-async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
-    let (page, name) = (request.page()?, find(admin, &request).await?.name);
-    Answer::list(
-        &paging::collect(admin, request.one_node(), page, |part| ListRefused(name.clone(), part)).await?,
-        page,
-    )
-}
-
-async fn local_refused(admin: &Admin, name: &str, part: Part) -> Slice<RefusedMessage> {
-    let (letters, count) = match admin.integration.bridges.queue(name).await {
-        Some(queue) => queue.dead_letters(part.skip, part.limit).await,
-        None => (Vec::new(), 0),
-    };
-    let refused = |letter: &DeadLetter| {
-        let data = &*letter.record.data;
-        let (topic, payload) =
-            mqtt::message::decode(data).map_or(("", data), |message| (message.topic, message.payload));
-        RefusedMessage {
-            id: letter.id,
-            time: letter.time.0,
-            error: letter.error.to_string(),
-            target: topic.to_owned(),
-            payload: String::from_utf8_lossy(&payload[..payload.len().min(PAYLOAD_BYTES_MAX)]).into_owned(),
-        }
-    };
-    Slice::new(letters.iter().map(refused).collect(), count, part)
 }

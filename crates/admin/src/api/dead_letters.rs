@@ -1,40 +1,67 @@
-//! The records of a rule or of a buffer that their receiver has refused. Each is reported by one node.
+//! The dead letters of all buffers: those of rules, the web hook and bridges. Each is reported by one node.
+//!
+//! The paths below `buffers` reach every buffer. The other paths are aliases that differ only in the buffers and nodes that they select.
 
 use integration::Integration;
 use integration::delivery::{DeadLetter, Queue};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::buffers;
-use super::rules::find;
+use super::{bridges, buffers, rules};
 use crate::rest::paging::{self, Part, Slice};
 use crate::rest::{
-    Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    Answer, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 
 const TEXT_CHARS_MAX: usize = 65_536;
+const WEB_HOOK: &str = "web_hook";
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/rules/{id}/dead_letters" list, "Lists the refused records of a rule, the newest of each node and action first." -> Listing<RefusedRecord>;
-    POST "/api/v4/rules/{id}/dead_letters/resend" resend, "Sends the refused records of a rule again." -> DeadLetterCount;
-    DELETE "/api/v4/rules/{id}/dead_letters" delete, "Deletes the refused records of a rule." -> DeadLetterCount;
-    GET "/api/v4/buffers/{name}/dead_letters" list_of_buffer, "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
-    POST "/api/v4/buffers/{name}/dead_letters/resend" change_buffer(ResendOfBuffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
-    DELETE "/api/v4/buffers/{name}/dead_letters" change_buffer(DeleteOfBuffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
+    GET "/api/v4/buffers/{name}/dead_letters" list(Holder::Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
+    POST "/api/v4/buffers/{name}/dead_letters/resend" resend(Holder::Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
+    DELETE "/api/v4/buffers/{name}/dead_letters" delete(Holder::Buffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
+    GET "/api/v4/rules/{id}/dead_letters" list(Holder::Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
+    POST "/api/v4/rules/{id}/dead_letters/resend" resend(Holder::Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
+    DELETE "/api/v4/rules/{id}/dead_letters" delete(Holder::Rule), "Deletes the refused records of a rule." -> DeadLetterCount;
+    GET "/api/v4/web_hook/dead_letters" list(Holder::WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
+    POST "/api/v4/web_hook/dead_letters/resend" resend(Holder::WebHook), "Posts the refused events again." -> Done;
+    DELETE "/api/v4/web_hook/dead_letters" delete(Holder::WebHook), "Deletes the refused events." -> Done;
+    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(Holder::Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(Holder::Bridge), "Queues the refused messages again." -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(Holder::Bridge), "Deletes the refused messages." -> Done;
 };
 
 query_table! {
-    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RefusedRecord> = |admin| local(admin, admin.integration.engine.queues(&rule), part).await;
-    "ResendRuleDeadLetters" Resend(rule: String) -> Changed = |admin| change(queues(admin, &rule), Queue::resend_dead_letters).await;
-    "DeleteRuleDeadLetters" Delete(rule: String) -> Changed = |admin| change(queues(admin, &rule), Queue::delete_dead_letters).await;
+    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RefusedRecord> = |admin| local(admin, of_rule(admin, &rule), part, TEXT_CHARS_MAX).await;
+    "ResendRuleDeadLetters" Resend(rule: String) -> Changed = |admin| change(of_rule(admin, &rule), Queue::resend_dead_letters).await;
+    "DeleteRuleDeadLetters" Delete(rule: String) -> Changed = |admin| change(of_rule(admin, &rule), Queue::delete_dead_letters).await;
     "BufferDeadLetters" ListOfBuffer(name: String, part: Part) -> Slice<RefusedRecord> =
-        |admin| local(admin, Vec::from_iter(named(admin, &name).await), part).await;
-    "ResendBufferDeadLetters" ResendOfBuffer(name: String) -> Changed =
-        |admin| change(named(admin, &name).await.unzip().1, Queue::resend_dead_letters).await;
-    "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> Changed =
-        |admin| change(named(admin, &name).await.unzip().1, Queue::delete_dead_letters).await;
+        |admin| local(admin, named(admin, &name).await, part, TEXT_CHARS_MAX).await;
+    "ResendBufferDeadLetters" ResendOfBuffer(name: String) -> Changed = |admin| change(named(admin, &name).await, Queue::resend_dead_letters).await;
+    "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> Changed = |admin| change(named(admin, &name).await, Queue::delete_dead_letters).await;
+    "WebHookDeadLetters" ListOfWebHook(part: Part) -> Slice<RefusedRecord> = |admin| local(admin, named(admin, WEB_HOOK).await, part, usize::MAX).await;
+    /// Only release 0.3 sends this query and the following ones.
+    "ResendWebHookDeadLetters" ResendOfWebHook -> Changed = |admin| change(named(admin, WEB_HOOK).await, Queue::resend_dead_letters).await;
+    "DeleteWebHookDeadLetters" DeleteOfWebHook -> Changed = |admin| change(named(admin, WEB_HOOK).await, Queue::delete_dead_letters).await;
+    "BridgeDeadLetters" ListOfBridge(name: String, part: Part) -> Slice<RefusedRecord> =
+        |admin| local(admin, named(admin, &format!("bridge:{name}")).await, part, TEXT_CHARS_MAX).await;
 }
+
+/// The kind of thing that a path names.
+#[derive(Clone, Copy)]
+enum Holder {
+    Buffer,
+    Rule,
+    WebHook,
+    Bridge,
+}
+
+/// Queues, each with the id of its action, if it belongs to one.
+type Queues = Vec<(String, Queue)>;
+
+/// The number of dead letters that a node has resent or deleted.
+type Changed = std::result::Result<usize, String>;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct RefusedRecord {
@@ -48,6 +75,7 @@ pub(super) struct RefusedRecord {
     time: u64,
     error: String,
     /// Its destination, such as a path, a topic or a statement.
+    #[serde(default)]
     target: String,
     /// The first 65,536 characters.
     payload: String,
@@ -58,77 +86,94 @@ struct DeadLetterCount {
     count: usize,
 }
 
-async fn list(admin: &Admin, request: Request) -> Result<Answer> {
-    let (id, page) = (find(admin, &request).await?.id, request.page()?);
-    Answer::list(&paging::collect(admin, Scope::Cluster, page, |part| List(id.clone(), part)).await?, page)
+impl Holder {
+    /// Returns the nodes of a request, and the id of its rule or the name of its buffer.
+    async fn find(self, admin: &Admin, request: &Request) -> Result<(Scope, String)> {
+        Ok(match self {
+            Holder::Buffer => {
+                let name = request.path_part("name");
+                buffers::find(admin, &name).await?;
+                (Scope::Cluster, name)
+            }
+            Holder::Rule => (Scope::Cluster, rules::find(admin, request).await?.id),
+            Holder::WebHook => (Scope::Cluster, WEB_HOOK.to_owned()),
+            Holder::Bridge => {
+                (request.one_node(), format!("bridge:{}", bridges::find(admin, request).await?.name))
+            }
+        })
+    }
+
+    fn answer(self, replies: Vec<(String, Changed)>) -> Result<Answer> {
+        let count =
+            replies.into_iter().map(|(_, count)| count).sum::<Changed>().map_err(Refusal::no_quorum)?;
+        match self {
+            Holder::Buffer | Holder::Rule => Answer::data(&DeadLetterCount { count }),
+            Holder::WebHook | Holder::Bridge => Answer::ok(),
+        }
+    }
 }
 
-async fn resend(admin: &Admin, request: Request) -> Result<Answer> {
-    let counts = query::cluster(admin, Resend(find(admin, &request).await?.id)).await?;
-    Answer::data(&DeadLetterCount { count: total(counts)? })
+async fn list(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
+    let ((nodes, name), page) = (holder.find(admin, &request).await?, request.page()?);
+    match holder {
+        Holder::Rule => {
+            Answer::list(&paging::collect(admin, nodes, page, |part| List(name.clone(), part)).await?, page)
+        }
+        Holder::WebHook => {
+            Answer::cluster_list(&paging::collect(admin, nodes, page, ListOfWebHook).await?, page)
+        }
+        Holder::Buffer | Holder::Bridge => Answer::list(
+            &paging::collect(admin, nodes, page, |part| ListOfBuffer(name.clone(), part)).await?,
+            page,
+        ),
+    }
 }
 
-async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
-    let counts = query::cluster(admin, Delete(find(admin, &request).await?.id)).await?;
-    Answer::data(&DeadLetterCount { count: total(counts)? })
+async fn resend(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
+    let (nodes, name) = holder.find(admin, &request).await?;
+    holder.answer(match holder {
+        Holder::Rule => query::all(admin, nodes, Resend(name)).await?,
+        _ => query::all(admin, nodes, ResendOfBuffer(name)).await?,
+    })
 }
 
-async fn list_of_buffer(admin: &Admin, request: Request) -> Result<Answer> {
-    let (name, page) = (request.path_part("name"), request.page()?);
-    buffers::find(admin, &name).await?;
-    Answer::list(
-        &paging::collect(admin, Scope::Cluster, page, |part| ListOfBuffer(name.clone(), part)).await?,
-        page,
-    )
+async fn delete(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
+    let (nodes, name) = holder.find(admin, &request).await?;
+    holder.answer(match holder {
+        Holder::Rule => query::all(admin, nodes, Delete(name)).await?,
+        _ => query::all(admin, nodes, DeleteOfBuffer(name)).await?,
+    })
 }
 
-async fn change_buffer<Q: query::Query<Reply = Changed>>(
-    admin: &Admin,
-    of_name: fn(String) -> Q,
-    request: Request,
-) -> Result<Answer> {
-    let name = request.path_part("name");
-    buffers::find(admin, &name).await?;
-    Answer::data(&DeadLetterCount { count: total(query::cluster(admin, of_name(name)).await?)? })
+fn of_rule(admin: &Admin, rule: &str) -> Queues {
+    admin.integration.engine.queues(rule)
 }
 
-/// Returns the queue with this name, and the id of its action, if it belongs to one.
-async fn named(admin: &Admin, name: &str) -> Option<(String, Queue)> {
+/// Returns the queue with this name, if this node has it.
+async fn named(admin: &Admin, name: &str) -> Queues {
     let Integration { engine, web_hook, bridges, .. } = &*admin.integration;
     let of_plugin = match name.strip_prefix("bridge:") {
         Some(bridge) => bridges.queue(bridge).await,
-        None => web_hook.queue().filter(|_| name == "web_hook"),
+        None => web_hook.queue().filter(|_| name == WEB_HOOK),
     };
     // The ids of the rule and of the action may both contain slashes.
-    let of_rule = |(at, _): (usize, _)| {
+    let of_action = |(at, _): (usize, _)| {
         engine.queues(&name[..at]).into_iter().find(|(action, _)| *action == name[at + 1..])
     };
-    name.match_indices('/').find_map(of_rule).or(of_plugin.map(|queue| (String::new(), queue)))
+    Vec::from_iter(
+        name.match_indices('/').find_map(of_action).or(of_plugin.map(|queue| (String::new(), queue))),
+    )
 }
 
-/// The number of dead letters that a node has resent or deleted.
-pub(super) type Changed = std::result::Result<usize, String>;
-
-pub(super) async fn change(
-    queues: impl IntoIterator<Item = Queue>,
-    change: impl AsyncFn(&Queue) -> Changed,
-) -> Changed {
+async fn change(queues: Queues, change: impl AsyncFn(&Queue) -> Changed) -> Changed {
     let mut count = 0;
-    for queue in queues {
+    for (_, queue) in queues {
         count += change(&queue).await?;
     }
     Ok(count)
 }
 
-pub(super) fn total(counts: Vec<Changed>) -> Result<usize> {
-    counts.into_iter().sum::<Changed>().map_err(Refusal::no_quorum)
-}
-
-fn queues(admin: &Admin, rule: &str) -> impl Iterator<Item = Queue> {
-    admin.integration.engine.queues(rule).into_iter().map(|(_, queue)| queue)
-}
-
-async fn local(admin: &Admin, queues: Vec<(String, Queue)>, part: Part) -> Slice<RefusedRecord> {
+async fn local(admin: &Admin, queues: Queues, part: Part, chars_max: usize) -> Slice<RefusedRecord> {
     let (mut page, mut count) = (Vec::new(), 0);
     for (action, queue) in &queues {
         // After a queue that has given only a part, the next query goes on there.
@@ -143,7 +188,7 @@ async fn local(admin: &Admin, queues: Vec<(String, Queue)>, part: Part) -> Slice
         let DeadLetter { id, time, error, record } = letter;
         let shown = queue.describe(&record);
         let [target, payload] = ["target", "payload"]
-            .map(|name| shown[name].as_str().unwrap_or_default().chars().take(TEXT_CHARS_MAX).collect());
+            .map(|name| shown[name].as_str().unwrap_or_default().chars().take(chars_max).collect());
         RefusedRecord {
             node: admin.node.name.clone(),
             action: action.clone(),

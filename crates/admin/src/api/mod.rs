@@ -11,7 +11,7 @@ pub mod alarms;
 pub mod audit;
 mod back_ends;
 pub mod bans;
-pub(crate) mod bridges;
+mod bridges;
 pub(crate) mod buffers;
 pub mod certificates;
 pub mod clients;

@@ -9,7 +9,6 @@ use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
 use super::users;
-use crate::api::bridges::RefusedMessage;
 
 const BRIDGES: &str = "/api/v4/nodes/self/bridges";
 
@@ -89,14 +88,10 @@ fn subscriptions(call: &mut Call<'_>) -> Outcome {
 }
 
 fn dead_letters(call: &mut Call<'_>) -> Outcome {
-    call.print_list(&path(call, "/dead_letters"), |it: &RefusedMessage| {
-        format!(
-            "DeadLetter(topic={}, time={}, error={}, payload={})\n",
-            plain(&it.target),
-            it.time,
-            it.error,
-            plain(&it.payload)
-        )
+    call.print_list(&path(call, "/dead_letters"), |letter: &Value| {
+        let [topic, error, payload] =
+            ["target", "error", "payload"].map(|name| plain(letter[name].as_str().unwrap_or_default()));
+        format!("DeadLetter(topic={topic}, time={}, error={error}, payload={payload})\n", letter["time"])
     })
 }
 

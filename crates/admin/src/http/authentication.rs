@@ -306,7 +306,6 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         "pem-cache",
         "retainer",
         "delayed",
-        "web_hook",
         "buffers",
         "rule_sample",
     ];
@@ -323,10 +322,13 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     if topic.strip_prefix("change_pwd/") == Some(name) {
         return Role::Viewer;
     }
-    // Operators handle the dead letters and counters of a rule, but cannot send data elsewhere.
-    let is_part_of_rule = topic.strip_prefix("rules/").is_some_and(|rest| {
-        matches!(rest.split('/').nth(1), Some("dead_letters" | "reset_metrics")) && !rest.starts_with('/')
-    });
+    // Operators handle all dead letters and the counters of a rule, but cannot send data elsewhere.
+    let is_upkeep = matches!(
+        topic.split('/').collect::<Vec<_>>()[..],
+        ["web_hook", "dead_letters", ..]
+            | ["rules" | "bridges", _, "dead_letters", ..]
+            | ["rules", _, "reset_metrics"]
+    ) && !topic.contains("//");
     match *method {
         // The doctor connects to any node that the request names.
         Method::GET | Method::HEAD
@@ -335,7 +337,7 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
             Role::Administrator
         }
         Method::GET | Method::HEAD => Role::Viewer,
-        _ if is_about(OF_OPERATORS) || is_part_of_rule => Role::Operator,
+        _ if is_about(OF_OPERATORS) || is_upkeep => Role::Operator,
         _ => Role::Administrator,
     }
 }
@@ -406,6 +408,13 @@ mod tests {
         assert_eq!(role(Method::POST, "/api/v4/rule_sample"), Role::Operator);
         assert_eq!(role(Method::POST, "/api/v4/rules/r/dead_letters/resend"), Role::Operator);
         assert_eq!(role(Method::DELETE, "/api/v4/buffers/bridge:b/dead_letters"), Role::Operator);
+        assert_eq!(role(Method::DELETE, "/api/v4/web_hook/dead_letters"), Role::Operator);
+        assert_eq!(role(Method::POST, "/api/v4/nodes/n/bridges/b/dead_letters/resend"), Role::Operator);
+        assert_eq!(role(Method::PUT, "/api/v4/nodes/n/bridges/dead_letters/stop"), Role::Administrator);
+        assert_eq!(
+            role(Method::DELETE, "/api/v4/nodes/n/bridges/b/forwards/dead_letters"),
+            Role::Administrator
+        );
         assert_eq!(role(Method::DELETE, "/api/v4/rules/dead_letters"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/audit"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/data/file/x"), Role::Administrator);
