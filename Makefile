@@ -68,7 +68,7 @@ test-unsafe: ## the unit tests of each module with unsafe code, under valgrind
 	@tools/setup.sh unsafe
 	@tools/unsafe.sh
 
-test-sinks: ## each sink against its server, also those that `make test` leaves out: RabbitMQ, ClickHouse and S3
+test-sinks: ## each sink against its server, also those that `make test` leaves out: RabbitMQ, ClickHouse, TimescaleDB and S3
 	@tools/setup.sh sinks
 	@tools/test.sh sinks
 

@@ -186,6 +186,39 @@ heavy_sinks() {
 	[[ -x /usr/sbin/clickhouse-server ]] || without_service clickhouse-server
 	apt python3-pika
 	conda s3 seaweedfs=4.18
+	conda minio minio-server
+	python_package chdb chdb 'chdb-core==26.*'
+	timescaledb
+}
+
+# PostgreSQL 17 with TimescaleDB, which only Debian 13 has. They are unpacked with their libraries into a folder of cargo's target
+# directory, by an apt with a state of its own. Each program is replaced by a script that runs it with these libraries.
+timescaledb() {
+	local to mirror name deb loader libraries own
+	to=$(target_dir)/timescaledb
+	[[ ! -e $to/installed ]] || return 0
+	apt_update
+	mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+	[[ -n $mirror ]] || { say "no mirror of Debian to install TimescaleDB: its test will be skipped"; return 0; }
+	say "installing TimescaleDB"
+	rm -rf "$to"
+	mkdir -p "$to"/apt/{lists,archives}/partial
+	: >"$to/apt/status"
+	echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >"$to/apt/sources.list"
+	own=(-o "Dir::Etc::sourcelist=$to/apt/sources.list" -o Dir::Etc::sourceparts=- -o "Dir::State::lists=$to/apt/lists"
+		-o "Dir::Cache=$to/apt" -o "Dir::State::status=$to/apt/status")
+	quiet "apt-get could not fetch the lists of Debian 13" apt_get "${own[@]}" update
+	quiet "apt-get could not download TimescaleDB" apt_get "${own[@]}" install -y --download-only --no-install-recommends postgresql-17-timescaledb postgresql-17
+	for deb in "$to"/apt/archives/*.deb; do dpkg-deb -x "$deb" "$to"; done
+	rm -rf "$to/apt"
+	loader=$(find "$to"/usr/lib/*-linux-gnu -maxdepth 1 -name 'ld-linux*' -print -quit)
+	libraries=${loader%/*}
+	for name in "$to"/usr/lib/postgresql/17/bin/{initdb,postgres,psql}; do
+		mv "$name" "$name.real"
+		printf '#!/bin/sh\nexec "%s" --library-path "%s" --argv0 "$0" "$0.real" "$@"\n' "$loader" "$libraries" >"$name"
+		chmod +x "$name"
+	done
+	: >"$to/installed"
 }
 
 # BIND for tests/lab/dns.sh, and `ip` for the network namespace that it runs in.

@@ -43,6 +43,10 @@ impl Database for Mysql {
 
     const IS_READ_ONLY: &str = "SELECT @@read_only";
 
+    /// The first transaction of a group waits for the semi-synchronous replica, and the others wait for that commit.
+    const WAITING_COMMITS: &str = "SELECT count(*) FROM information_schema.processlist \
+        WHERE (state LIKE '%semi-sync%' OR state LIKE '%commit%') AND time >= floor(?)";
+
     fn parameter(_: usize) -> String {
         "?".into()
     }

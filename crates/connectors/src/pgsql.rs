@@ -17,6 +17,7 @@ use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use postgres_protocol::{IsNull, Oid};
+use tokio::io::AsyncWriteExt;
 
 use crate::server::Server;
 use crate::sql::{Account, AnswerSize, Connection, Database, Failure, Rows, Table, WriteError};
@@ -40,6 +41,9 @@ impl Database for Postgresql {
     type Connection = OpenConnection;
 
     const IS_READ_ONLY: &str = "SELECT current_setting('transaction_read_only') = 'on'";
+
+    const WAITING_COMMITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = session_user \
+        AND wait_event = 'SyncRep' AND query_start <= now() - $1::float8 * interval '1 second'";
 
     fn parameter(number: usize) -> String {
         format!("${number}")
@@ -83,6 +87,16 @@ impl Connection for OpenConnection {
 
     async fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
         self.write_rows(rows, limit).await
+    }
+
+    /// A commit that waits for its standby then reports success, although only this server has it. So the answer is not looked at.
+    async fn cancel(&mut self, server: &Server) {
+        let mut request = BytesMut::new();
+        frontend::cancel_request(self.wire.process_id, self.wire.secret_key, &mut request);
+        let Ok(mut socket) = server.connect().await else { return };
+        if socket.write_all(&request).await.is_ok() {
+            while !matches!(self.wire.next().await, Ok(Message::ReadyForQuery(_)) | Err(_)) {}
+        }
     }
 
     fn is_usable(&self) -> bool {

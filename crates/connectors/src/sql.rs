@@ -1,5 +1,6 @@
 //! The parts that the clients of all SQL databases share.
 
+mod abandoned;
 #[cfg(test)]
 pub(crate) mod fuzz;
 mod pool;
@@ -38,6 +39,9 @@ pub trait Database: Send + Sync + 'static {
     /// A query whose answer is 1 if the server takes no writes.
     const IS_READ_ONLY: &str;
 
+    /// A query that counts the commits of this account that wait for a standby. Its parameter is their least age in seconds.
+    const WAITING_COMMITS: &str;
+
     /// Returns the text that stands for a parameter of a query. The first has the number 1.
     fn parameter(number: usize) -> String;
 
@@ -64,6 +68,11 @@ pub trait Connection: Send {
         rows: &Rows<'_>,
         limit: Duration,
     ) -> impl Future<Output = Result<usize, WriteError>> + Send;
+
+    /// Has the server end a request that was given up, if the protocol can do so without another login. The outcome stays unknown.
+    fn cancel(&mut self, _server: &Server) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 
     /// Returns whether its last answer was read to the end.
     fn is_usable(&self) -> bool;

@@ -78,10 +78,17 @@ fn the_example_stores_each_reading_once() {
     // Each shard has its own types of fields, and by default a new one begins on Monday.
     db.query("ALTER RETENTION POLICY autogen ON iot SHARD DURATION 5200w");
     let mut story = Story::new(&node, Server::readings);
+    // The first point of a shard would decide the type of its field.
+    node.client("first").publish("sensors/first", r#"{"celsius": "n/a"}"#, 1);
+    becomes(json!(1), || metric(&node, "readings", "dead_letters"));
     story.in_order(&db);
     story.outage(&mut db, |db| db.process.kill(), |db| db.process.start_again(db.port));
     // The server then executes the requests that have timed out, and their copies.
     story.outage(&mut db, |db| db.process.freeze(), |db| db.process.thaw());
+    story.refusal(&db, r#"{"celsius": "hot"}"#, "no number");
+    let mut actions = super::get(&node, "rules/readings")["actions"].take();
+    actions[0]["params"]["fields"]["celsius"] = "${celsius}".into();
+    data(&node, "PUT rules/readings", json!({"actions": actions}));
     story.refusal(&db, r#"{"celsius": "hot"}"#, "field type conflict");
     becomes(json!(db.readings().len()), || metric(&node, "readings", "success"));
     story.texts_stay_texts(AWKWARD, || db.texts("SELECT note FROM readings", 1));

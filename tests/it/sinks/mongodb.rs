@@ -65,8 +65,10 @@ fn the_example_stores_each_reading_once() {
     story.refusal(&server, r#"{"celsius": 900}"#, "failed validation");
     wait(server.write("mqtt", doc! { "collMod": "readings", "validator": {} }));
     story.resend(&server);
+    // The refused reading has no note.
+    assert_eq!(documents(&server).iter().filter(|it| it.get("note").unwrap().as_null().is_some()).count(), 1);
     story.texts_stay_texts(AWKWARD, || {
-        documents(&server).iter().map(|it| it.get_str("note").unwrap().to_owned()).collect()
+        documents(&server).iter().filter_map(|it| Some(it.get_str("note").ok()?.to_owned())).collect()
     });
     becomes(documents(&server).len().into(), || metric(&node, "readings", "success"));
 

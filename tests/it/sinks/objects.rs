@@ -1,4 +1,4 @@
-//! Files, and S3 with SeaweedFS.
+//! Files, and S3 with SeaweedFS and MinIO.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -141,4 +141,82 @@ fn the_example_for_s3_stores_each_reading() {
     story.in_order(&s3);
     story.outage(&mut s3, |s3| s3.process.freeze(), |s3| s3.process.thaw());
     story.texts_stay_texts(AWKWARD, || notes(&s3.lines_below("/buckets/iot/readings")));
+}
+
+struct Minio {
+    process: Process,
+    port: u16,
+}
+
+impl Minio {
+    const SECRET: &str = "SECRET-OF-MINIO";
+
+    /// Everybody may read the bucket `iot`, and only the keys may write to it.
+    fn start(program: &str, dir: &Path) -> Minio {
+        let (mut command, port) = (Command::new(program), free_port());
+        command.args(["server", "--address", &format!("127.0.0.1:{port}"), "objects"]).env("HOME", dir);
+        command.envs([("MINIO_ROOT_USER", "KEY_ID"), ("MINIO_ROOT_PASSWORD", Minio::SECRET)]);
+        command.envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")]);
+        let server = Minio { process: Process::spawn(command, dir, "minio").listening(port), port };
+        let statement = json!({
+            "Effect": "Allow", "Principal": "*", "Action": ["s3:ListBucket", "s3:GetObject"], "Resource": ["arn:aws:s3:::iot", "arn:aws:s3:::iot/*"],
+        });
+        let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+        let keys = format!("KEY_ID:{}", Minio::SECRET);
+        let signed = [
+            "-X",
+            "PUT",
+            "--aws-sigv4",
+            "aws:amz:us-east-1:s3",
+            "-u",
+            &keys,
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+        ];
+        wait_for("the bucket", || server.request("", &signed).is_some());
+        server.request("?policy=", &[&signed[..], &["-d", &policy]].concat()).unwrap();
+        server
+    }
+
+    fn request(&self, target: &str, options: &[&str]) -> Option<Vec<u8>> {
+        let url = format!("http://127.0.0.1:{}/iot{target}", self.port);
+        let output =
+            Command::new("curl").args(["-sf", "--noproxy", "*", &url]).args(options).output().unwrap();
+        output.status.success().then_some(output.stdout)
+    }
+
+    fn lines(&self) -> String {
+        let list = String::from_utf8(self.request("?encoding-type=url", &[]).unwrap_or_default()).unwrap();
+        let keys = list.split("<Key>").skip(1).map(|rest| rest.split_once('<').unwrap().0);
+        let objects = keys.map(|key| self.request(&format!("/{key}"), &[]).expect(key));
+        objects
+            .map(|object| std::io::read_to_string(flate2::read::GzDecoder::new(&*object)).unwrap())
+            .collect()
+    }
+}
+
+#[test]
+#[ignore = "make test-sinks"]
+fn minio_takes_the_example_for_s3() {
+    let Some(program) = conda::program_in("minio", "minio") else { return };
+    let node = started();
+    let mut s3 = Minio::start(&program, &node.root);
+    let url = format!("http://127.0.0.1:{}", s3.port);
+    for (bucket, secret, error) in
+        [("iot", "wrong", "SignatureDoesNotMatch"), ("other", Minio::SECRET, "NoSuchBucket")]
+    {
+        let config =
+            json!({"url": url, "bucket": bucket, "access_key_id": "KEY_ID", "secret_access_key": secret});
+        wait_for(error, || resource_error(&node, "backend_s3", &config).expect(error).contains(error));
+    }
+    Example::of("s3")
+        .with("5000", "20")
+        .with(r#""key": "readings""#, r#""key": "readings/${clientid}/note=${note}""#)
+        .with("https://s3.eu-west-1.amazonaws.com", &url)
+        .with("SECRET", Minio::SECRET)
+        .run(&node);
+    let mut story = Story::new(&node, |s3: &Minio| readings(&s3.lines()));
+    story.in_order(&s3);
+    story.outage(&mut s3, |s3| s3.process.kill(), |s3| s3.process.start_again(s3.port));
+    story.texts_stay_texts(AWKWARD, || notes(&s3.lines()));
 }

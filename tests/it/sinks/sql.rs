@@ -3,12 +3,14 @@
 mod clickhouse;
 mod mysql;
 mod postgresql;
+mod timescaledb;
 
 use serde_json::{Value, json};
 
 use super::story::Reading;
 use super::{becomes, data, metric};
 use crate::node::Node;
+use crate::process::wait_for;
 
 /// Not UTF-8, and an escape of `bytea`. In hexadecimal digits: `5c783431ff0027`.
 const BYTES: &[u8] = b"\\x41\xff\0'";
@@ -24,6 +26,10 @@ impl<'a> Resource<'a> {
     fn new(node: &'a Node, kind: &str, action: &'static str, mut config: Value) -> Resource<'a> {
         // A time-out on a slow machine would write rows twice.
         config["request_timeout"] = "5m".into();
+        Resource::as_given(node, kind, action, config)
+    }
+
+    fn as_given(node: &'a Node, kind: &str, action: &'static str, config: Value) -> Resource<'a> {
         Resource {
             node,
             id: data(node, "POST resources", json!({"type": kind, "config": config}))["id"].take(),
@@ -138,6 +144,28 @@ impl<'a> Resource<'a> {
         self.publish("typo", json!(["zero"]));
         self.ends("typo", [2, 0]);
         assert_eq!(run("select v from late order by v"), "1\ntwo\nwaited\nzero");
+    }
+
+    /// Commits wait for a standby until `release` is called. `sessions` counts those of the node, which may have 3.
+    fn write_without_the_standby(
+        &self,
+        run: impl Fn(&str) -> String,
+        sessions: &str,
+        release: impl FnOnce(),
+    ) {
+        self.rule("waits", "insert into waits values (${item})");
+        (0..12).for_each(|number| {
+            self.node.client(&format!("d{number}")).publish("waits", &format!("[{number}]"), 1)
+        });
+        self.fails("waits", "synchronous standby");
+        let retried = || metric(self.node, "waits", "retried").as_u64().unwrap();
+        let before = retried();
+        wait_for("another attempt", || retried() > before);
+        // A session needs a moment to end behind its socket. The session of a waiting commit never ends.
+        wait_for("at most 3 sessions", || run(sessions).parse::<usize>().unwrap() <= 3);
+        release();
+        self.ends("waits", [12, 0]);
+        assert_eq!(run("select count(distinct n) from waits"), "12");
     }
 
     /// Two lanes update the rows of `counts` in opposite orders. The procedure `meet` waits until both have locked their first.

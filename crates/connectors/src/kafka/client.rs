@@ -204,10 +204,13 @@ impl Client {
     /// Returns the cause for a request without an answer.
     pub fn explain_silence(&self) -> String {
         match (self.0.client().fatal_error(), &*self.0.context().log.failure.lock()) {
+            (Some((_, why)), _) if why.contains("gap-less") => {
+                format!("the Kafka producer starts anew after a failed request, which a quota may have delayed: {why}")
+            }
             (Some((_, why)), _) => format!("the Kafka producer starts anew: {why}"),
             (None, Some(why)) => format!("Kafka cannot be reached: {why}"),
             (None, None) if *self.0.context().start.borrow() == Start::Waiting => "no Kafka broker answers".into(),
-            (None, None) => "Kafka gave no confirmation in time: a broker may hang, or a partition may lack its leader or replicas".into(),
+            (None, None) => "Kafka gave no confirmation in time: a broker may hang, a quota may throttle this client, or a partition may lack its leader or replicas".into(),
         }
     }
 }

@@ -77,12 +77,13 @@ impl OpenConnection {
         written.map_err(classify)
     }
 
-    /// Sets the time limit, and makes room for statements.
+    /// Sets the character set and the time limit, and makes room for statements.
     async fn set_up(&mut self, limit: Duration) -> Result<(), Trouble> {
         if self.session.packet_bytes_max == 0 {
             let seconds = limit.as_secs().max(1);
+            // A server may ignore the character set of the login, or replace it by `init_connect`.
             self.query(&format!(
-                "SET autocommit = 1, innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
+                "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci, autocommit = 1, innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
             ))
             .await?;
             let bytes = self.run("SELECT @@max_allowed_packet", &[]).await?.number();

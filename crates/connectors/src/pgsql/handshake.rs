@@ -52,7 +52,9 @@ pub(super) async fn log_in(mut wire: Wire, account: &Account) -> Result<Wire, Tr
             }
             Message::AuthenticationSasl(_) => scram(&mut wire, password()?).await?,
             Message::AuthenticationOk => {}
-            Message::BackendKeyData(key) => wire.process_id = key.process_id(),
+            Message::BackendKeyData(key) => {
+                (wire.process_id, wire.secret_key) = (key.process_id(), key.secret_key())
+            }
             Message::ReadyForQuery(_) => return Ok(wire),
             _ => return Err(Trouble::Broken("the account of the node has an unknown login method".into())),
         }

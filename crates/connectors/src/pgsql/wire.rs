@@ -25,6 +25,8 @@ pub(crate) struct Wire {
     pub message_bytes_max: usize,
     /// The number of its process that the server has given at the login.
     pub process_id: i32,
+    /// Proves the right to cancel a request of that process.
+    pub secret_key: i32,
 }
 
 /// Reason why an exchange has failed.
@@ -47,6 +49,7 @@ impl Wire {
             output: BytesMut::new(),
             message_bytes_max: ROW_BYTES_MAX,
             process_id: 0,
+            secret_key: 0,
         }
     }
 

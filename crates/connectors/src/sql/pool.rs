@@ -1,11 +1,13 @@
 //! The connections to a database: opened when a request needs them, and again when they are lost.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
 
+use super::abandoned::Abandoned;
 use super::{Account, Connection, Database, ErrorClass, Failure, Rows, Table, WriteError};
 use crate::failover::Failover;
 use crate::fault::Fault;
@@ -13,6 +15,7 @@ use crate::server::Server;
 
 /// Time without a request after which a connection is not used again: firewalls forget such connections.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+const CANCEL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A limited number of connections. Each answers one request at a time.
 pub struct Pool<D: Database> {
@@ -24,7 +27,9 @@ pub struct Pool<D: Database> {
 /// The same for writes. They go to one server, and only the caller repeats them.
 pub struct WritePool<D: Database> {
     account: Account,
-    free: Semaphore,
+    size: usize,
+    free: Arc<Semaphore>,
+    abandoned: Abandoned,
     pool: ServerPool<D>,
 }
 
@@ -55,14 +60,16 @@ impl<D: Database> WritePool<D> {
     pub fn new(account: Account, server: Server, size: usize) -> WritePool<D> {
         WritePool {
             account,
-            free: Semaphore::new(size.max(1)),
+            size,
+            free: Arc::new(Semaphore::new(size.max(1))),
+            abandoned: Abandoned::default(),
             pool: ServerPool { server, idle: Mutex::default() },
         }
     }
 
     /// Runs [`Connection::write`] on a free connection. If this future is dropped, the connection closes.
     pub async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
-        let _turn = self.free.acquire().await;
+        let turn = self.turn().await.map_err(|why| ErrorClass::Server.because(why))?;
         let ServerPool { server, idle } = &self.pool;
         let mut connection = match self.pool.take_idle() {
             Some(connection) => connection,
@@ -73,6 +80,13 @@ impl<D: Database> WritePool<D> {
         };
         // The server gives up first. Otherwise the attempts behind a lock would use up its connections, and all commit in the end.
         let written = server.limits.answering(connection.write(rows, server.limits.answer * 4 / 5)).await;
+        // The last connection of the pool has to end at the server. The only one stays, as it shows how long commits wait.
+        if written.is_err()
+            && let Some(_turn) = self.abandoned.add(turn, self.size)
+            && self.size > 1
+        {
+            let _ = timeout(CANCEL_TIME_MAX, Box::pin(connection.cancel(server))).await;
+        }
         let mut written = written.unwrap_or_else(|why| Err(ErrorClass::Timeout.because(why)));
         match &mut written {
             // New connections find the server that has the name or the address now.
@@ -86,9 +100,9 @@ impl<D: Database> WritePool<D> {
         written
     }
 
-    /// Tests that the server answers, and is not read-only.
+    /// Tests that the server answers, is not read-only, and has no commit that waits for a standby.
     pub async fn check(&self) -> Result<(), String> {
-        let _turn = self.free.acquire().await;
+        let _turn = self.turn().await?;
         let answer = self.pool.look_up(&self.account, D::IS_READ_ONLY, &[]).await;
         let table =
             answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.why()))?;
@@ -97,6 +111,26 @@ impl<D: Database> WritePool<D> {
             return Err(self.with_address("the server is read-only"));
         }
         Ok(())
+    }
+
+    /// Waits for the right to use a connection. It fails while earlier commits wait.
+    async fn turn(&self) -> Result<OwnedSemaphorePermit, String> {
+        let began = Instant::now();
+        let turn = self.free.clone().acquire_owned().await.expect("the semaphore is never closed");
+        self.abandoned.check(began, |seconds| Box::pin(self.ask_for_waiting_commits(seconds))).await?;
+        Ok(turn)
+    }
+
+    async fn ask_for_waiting_commits(&self, seconds: f64) -> Result<(), String> {
+        let seconds = format!("{seconds:.3}");
+        let answer = self.pool.look_up(&self.account, D::WAITING_COMMITS, &[Some(&seconds)]).await;
+        match answer.map_err(|why| self.with_address(&why))? {
+            Ok(table) if table.number() > Some(0) => {
+                Err(self.with_address("commits wait for a synchronous standby"))
+            }
+            // A server that only speaks the protocol may refuse the query.
+            _ => Ok(()),
+        }
     }
 
     fn with_address(&self, why: &str) -> String {

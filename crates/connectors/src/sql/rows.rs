@@ -73,6 +73,8 @@ pub struct Rows<'a> {
     pub(crate) width: usize,
     count: usize,
     parameters: Vec<Parameter<'a>>,
+    /// The ids of the records that have one. They tell equal rows apart.
+    pub ids: Vec<&'a [u8]>,
 }
 
 impl<'a> Rows<'a> {
@@ -82,6 +84,7 @@ impl<'a> Rows<'a> {
             width: statement.0.matches(Statement::PARAMETER).count(),
             count: 0,
             parameters: Vec::new(),
+            ids: Vec::new(),
         }
     }
 

@@ -14,6 +14,7 @@ use rules::{Escape, Template, Value};
 
 use super::data::{Format, Writer};
 use super::servers::{self, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SSL};
+use super::sql::INSERT_NULL;
 use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
@@ -87,6 +88,7 @@ pub const DATA_TO_MONGO: ActionType = ActionType {
         Field::new("payload_tmpl", Kind::LongText, ["Document", "文档"],
             ["A JSON object with placeholders in its values, or one placeholder for an object. Empty: the whole result.",
              "值中含占位符的 JSON 对象，或代表一个对象的单个占位符。留空则保存完整结果。"]).default(""),
+        INSERT_NULL.advanced(),
     ],
     behaviour: Behaviour::Send(compile),
 };
@@ -147,10 +149,11 @@ fn compile(params: &Params, resource: &Params, _: &Environment) -> Result<Box<dy
     if params.is_at_least_once() && resource.text("w_mode") == "unsafe" {
         return Err("delivery = at_least_once needs a resource with w_mode = safe".into());
     }
+    let document =
+        DocumentTemplate::new(params.text("payload_tmpl")).map_err(|why| format!("payload_tmpl: {why}"))?;
     let templates = Templates {
         collection: Template::new(params.text("collection"), Escape::Plain)?,
-        document: DocumentTemplate::new(params.text("payload_tmpl"))
-            .map_err(|why| format!("payload_tmpl: {why}"))?,
+        document: if params.flag(INSERT_NULL.name) { document.with_null_for_missing() } else { document },
     };
     templates.write_collection(&Value::Missing, &mut Vec::new())?;
     Ok(Box::new(templates))

@@ -14,5 +14,17 @@ mod syntax;
 mod tests;
 
 pub use clickhouse::{BACKEND_CLICKHOUSE, DATA_TO_CLICKHOUSE};
+pub use form::{INSERT_NULL, SYNC_TIMEOUT};
 pub use mysql::{BACKEND_MYSQL, DATA_TO_MYSQL};
 pub use postgresql::{BACKEND_PGSQL, BACKEND_TIMESCALE, DATA_TO_PGSQL, DATA_TO_TIMESCALEDB, TIMESCALEDB};
+
+/// Returns the templates in the statement of an action. A comment has none.
+pub fn templates_in(action: &str, sql: &str) -> Vec<String> {
+    let dialect = match action {
+        name if name == DATA_TO_CLICKHOUSE.name => lexer::Dialect::ClickHouse,
+        name if name == DATA_TO_MYSQL.name => lexer::Dialect::Mysql,
+        _ => lexer::Dialect::Postgresql,
+    };
+    let parameters = syntax::parse(sql, dialect).into_iter().flat_map(|parsed| parsed.parameters);
+    parameters.map(|(template, _)| template).collect()
+}

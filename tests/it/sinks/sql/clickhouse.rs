@@ -1,5 +1,6 @@
-//! ClickHouse.
+//! ClickHouse: the old server that Debian has, and the engine of a current one.
 
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::json;
@@ -38,6 +39,20 @@ impl Server {
             "server",
         );
         Server { process: process.listening(port), port, tls_port, dir }
+    }
+
+    /// It has neither TLS nor logins.
+    fn current() -> Server {
+        let (dir, port, mut command) = (tempfile::tempdir().unwrap(), free_port(), Command::new("python3"));
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/sinks/sql/clickhouse.py");
+        command.args([script, "data", &port.to_string()]).env("TZ", "UTC");
+        command.env("PYTHONPATH", Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("chdb"));
+        Server {
+            process: Process::spawn(command, dir.path(), "server").listening(port),
+            port,
+            tls_port: 0,
+            dir,
+        }
     }
 
     fn sql(&self, statement: &str) -> String {
@@ -102,4 +117,39 @@ fn clickhouse_takes_the_example_and_usual_statements() {
     resource.write("json_types", "insert into raw (n) values (${item})", items.clone(), 3);
     resource.write("value_types", "insert into raw values ('', ${item})", items, 3);
     assert_eq!(db.sql("select sum(n) from raw"), "4");
+}
+
+#[test]
+#[ignore = "make test-sinks"]
+fn a_current_clickhouse_takes_the_example_and_keeps_equal_rows() {
+    let (mut db, node) = (Server::current(), started());
+    let example = Example::of("clickhouse")
+        .with("8123", &db.port.to_string())
+        .with(r#""batch_time": 1000"#, r#""batch_time": 20"#);
+    db.sql(&example.code("sql"));
+    db.sql("create materialized view arrivals engine = Log as select clientid, celsius from readings");
+    example.run(&node);
+    let mut story =
+        Story::new(&node, |db: &Server| readings(&db.sql("select * from arrivals settings max_threads = 1")));
+    story.texts_stay_texts(AWKWARD, || from_hex(&db.sql("select hex(note) from readings final")));
+    story.refusal(&db, r#"{"celsius": "hot"}"#, "Code: ");
+    story.outage(&mut db, |db| db.process.kill(), |db| db.process.start_again(db.port));
+
+    let config = json!({"server": format!("http://127.0.0.1:{}", db.port)});
+    let resource = Resource::new(&node, "backend_clickhouse", "data_to_clickhouse", config);
+    for (table, rest) in [
+        ("named", "(state) values (${item})"),
+        ("unnamed", "values (${item})"),
+        ("tuned", "settings max_threads = 1 values (${item})"),
+    ] {
+        db.sql(&format!(
+            "create table {table} (state String) engine = MergeTree order by state settings non_replicated_deduplication_window = 100"
+        ));
+        resource.rule(table, &format!("insert into {table} {rest}"));
+        for count in 1..=3 {
+            resource.publish(table, json!(["open"]));
+            resource.ends(table, [count, 0]);
+        }
+        assert_eq!(db.sql(&format!("select count() from {table}")), "3");
+    }
 }

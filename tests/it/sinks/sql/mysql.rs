@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{BYTES, Resource, from_hex, readings};
+use super::{BYTES, Resource, from_hex, readings, with};
 use crate::node::Node;
 use crate::process::mysql::Server;
 use crate::sinks::{AWKWARD, Example, Story, started};
@@ -20,6 +20,32 @@ fn mysql_takes_the_example_and_usual_statements() {
     let node = started();
     example(&node, &mut db);
     statements(&node, &db);
+}
+
+#[test]
+fn texts_stay_utf8_and_commits_wait_for_a_replica_on_a_server_with_other_settings() {
+    let options =
+        "--skip-character-set-client-handshake --character-set-server=latin1 --log-bin=log --server-id=1";
+    let (db, node) = (Server::mariadb_with(options), started());
+    let run = |sql: &str| db.sql(&format!("use mqtt; {sql}"));
+    run(
+        "create table notes (t text) character set utf8mb4; create table waits (n int); grant insert on mqtt.* to broker",
+    );
+    let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "mqtt", "user": "broker", "password": "secret"});
+    let resource = Resource::new(&node, "backend_mysql", "data_to_mysql", config.clone());
+    resource.write("notes", "insert into notes values (${item})", json!(["21 °C 🌡"]), 0);
+    assert_eq!(from_hex(&run("select hex(t) from notes")), ["21 °C 🌡"]);
+
+    run(
+        "set global rpl_semi_sync_master_timeout = 3600000, rpl_semi_sync_master_wait_no_slave = 1, rpl_semi_sync_master_enabled = 1",
+    );
+    let config = with(config, json!({"pool_size": 2, "request_timeout": "2s"}));
+    let resource = Resource::as_given(&node, "backend_mysql", "data_to_mysql", config);
+    let sessions =
+        "select count(*) from information_schema.processlist where user = 'broker' and command != 'Sleep'";
+    resource.write_without_the_standby(run, sessions, || {
+        drop(run("set global rpl_semi_sync_master_enabled = 0"))
+    });
 }
 
 fn example<'a>(node: &'a Node, db: &mut Server) -> Story<'a, Server> {

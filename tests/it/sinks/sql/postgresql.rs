@@ -51,6 +51,28 @@ fn the_example_survives_refusals_locks_a_hang_and_a_standby() {
 }
 
 #[test]
+fn commits_that_wait_for_a_standby_take_no_more_connections_than_the_pool() {
+    let (mut db, node) = (Server::new(), started());
+    db.sql("create table waits (n int); grant insert on waits to broker");
+    db.sql("alter system set synchronous_standby_names = 'away'");
+    db.stop("fast");
+    db.start();
+    // Commits wait from the moment at which the checkpointer has read the setting.
+    db.sql("checkpoint");
+    let config = with(config(db.port), json!({"pool_size": 3, "request_timeout": "2s"}));
+    let resource = Resource::as_given(&node, "backend_pgsql", "data_to_pgsql", config);
+    let sessions = "select count(*) from pg_stat_activity where usename = 'broker'";
+    resource.write_without_the_standby(
+        |sql| db.sql(sql),
+        sessions,
+        || {
+            db.sql("alter system reset synchronous_standby_names");
+            db.sql("select pg_reload_conf()");
+        },
+    );
+}
+
+#[test]
 fn with_sync_the_acknowledgement_waits_for_the_row_or_for_its_time_limit() {
     let (db, node) = (Server::new(), started());
     db.sql("create table t (v text); grant insert on t to broker");

@@ -33,6 +33,11 @@ pub struct Server {
 
 impl Server {
     pub fn mariadb() -> Server {
+        Server::mariadb_with("--skip-log-bin")
+    }
+
+    /// `more` are options of the server, with blanks between them.
+    pub fn mariadb_with(more: &str) -> Server {
         let dir = tempfile::tempdir().expect("a directory");
         certificates(dir.path());
         let install =
@@ -48,7 +53,7 @@ impl Server {
         assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
         let path = |name: &str| dir.path().join(name).display().to_string();
         let options = format!(
-            "--no-defaults --ssl-cert={} --ssl-key={} --ssl-ca={} --plugin-maturity=unknown",
+            "--no-defaults --ssl-cert={} --ssl-key={} --ssl-ca={} --plugin-maturity=unknown {more}",
             path("server.pem"),
             path("key.pem"),
             path("ca.pem")
@@ -71,7 +76,7 @@ impl Server {
             .output()
             .expect("mysqld runs");
         assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
-        let options = format!("{options} --mysqlx=0 --loose-mysql-native-password=on");
+        let options = format!("{options} --skip-log-bin --mysqlx=0 --loose-mysql-native-password=on");
         Some(Server::with_tables(&program, &options, dir))
     }
 
@@ -92,7 +97,7 @@ impl Server {
     fn start(command: &[String], dir: &TempDir, port: u16) -> Process {
         let path = dir.path().display();
         let options = format!(
-            "--datadir={path}/data --port={port} --bind-address=127.0.0.1 --socket={path}/socket --skip-log-bin --tmpdir={path}"
+            "--datadir={path}/data --port={port} --bind-address=127.0.0.1 --socket={path}/socket --tmpdir={path}"
         );
         let own = command[1..].iter().map(String::as_str);
         let arguments: Vec<&str> = own.chain(options.split(' ')).chain(user()).collect();

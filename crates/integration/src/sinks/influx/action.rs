@@ -81,7 +81,7 @@ pub const DATA_TO_INFLUXDB: ActionType = ActionType {
         Field::new("tags", Kind::Object, ["Tags", "标签"],
             ["Names and values are templates. An empty or missing value is left out.", "名称和值均为模板。空值或缺失的值会被省略。"]).default("{}"),
         Field::new("fields", Kind::Object, ["Fields", "字段"],
-            ["`${x}` keeps the type of its value. `${x}i` is an integer, and `${x}u` an unsigned one.", "`${x}` 保持值的类型；`${x}i` 为整数，`${x}u` 为无符号整数。"]).required(),
+            ["`${x}` keeps the type of its value. `${x}f` is a float, `${x}i` an integer, and `${x}u` an unsigned one.", "`${x}` 保持值的类型；`${x}f` 为浮点数，`${x}i` 为整数，`${x}u` 为无符号整数。"]).required(),
         Field::new("timestamp", Kind::Text, ["Timestamp", "时间戳"],
             ["A template for the time, in the precision of the resource. Empty: the time at which the rule runs.", "时间的模板，单位为资源的时间精度。留空则使用规则运行的时间。"]).default(""),
         Field::new("int_suffix", Kind::Choice(&["float", "i", "int", "integer", "u", "uint", "unsigned"]), ["Type of whole numbers", "整数的类型"],

@@ -46,6 +46,7 @@ enum Slot {
 enum Type {
     Tag,
     OfValue,
+    Float,
     Integer,
     Unsigned,
     String,
@@ -148,6 +149,9 @@ fn pairs(params: &Params, list: &str, placeholders: &mut String) -> Result<Vec<P
 
 /// Splits the quotes or the suffix from the template of a field.
 fn without_type(text: &str) -> (&str, Type) {
+    if let Some(rest) = text.strip_suffix('f').filter(|rest| is_placeholder(rest)) {
+        return (rest, Type::Float);
+    }
     let number = |suffix| {
         text.strip_suffix(suffix).filter(|rest| is_placeholder(rest) || rest.parse::<i128>().is_ok())
     };
@@ -210,6 +214,7 @@ fn write_name(name: &Value<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
 fn write_value(value: &Value<'_>, kind: Type, out: &mut Vec<u8>) -> Result<(), &'static str> {
     match (kind, value) {
         (Type::Tag, _) => write_unquoted(&text(value)?, b",= ", out)?,
+        (Type::Float, _) => Value::Float(float(value).ok_or("the value is no number")?).write_json(out),
         (Type::Integer, _) => {
             let number: i64 = integer(value).ok_or("the value is no integer of 64 bits")?;
             append(format_args!("{number}i"), out);
@@ -229,6 +234,18 @@ fn write_value(value: &Value<'_>, kind: Type, out: &mut Vec<u8>) -> Result<(), &
         }
     }
     Ok(())
+}
+
+/// Reads a number, also from a text.
+fn float(value: &Value<'_>) -> Option<f64> {
+    match value {
+        Value::Float(it) => Some(*it),
+        Value::Int(it) | Value::Date(it) => Some(*it as f64),
+        Value::Text(_) | Value::BigInt(_) => {
+            str::from_utf8(&value.to_text()).ok()?.trim().parse().ok().filter(|it: &f64| it.is_finite())
+        }
+        _ => None,
+    }
 }
 
 /// Outside quotes a line end has no escape, and the versions disagree about a backslash before a special character.

@@ -11,6 +11,8 @@ const UNQUOTED: char = '\0';
 
 pub(super) enum DocumentTemplate {
     WholeResult,
+    /// The same, with `null` for each missing value.
+    WholeResultWithNull,
     /// A placeholder for an object, whose keys the device may choose.
     Placeholder(Template),
     Members(Vec<(String, Part)>, Id),
@@ -28,6 +30,8 @@ pub(super) enum Part {
     Constant(Value<'static>),
     Quoted(Template),
     Unquoted(Template),
+    /// A part that is `null` if this template is one placeholder without a value.
+    OrNull(Template, Box<Part>),
     Array(Vec<Part>),
     Object(Vec<(String, Part)>),
 }
@@ -50,11 +54,27 @@ impl DocumentTemplate {
         }
     }
 
+    /// Writes a missing value as `null` instead of the text `undefined`. Within a longer text it stays `undefined`.
+    pub fn with_null_for_missing(mut self) -> DocumentTemplate {
+        match &mut self {
+            DocumentTemplate::WholeResult => return DocumentTemplate::WholeResultWithNull,
+            DocumentTemplate::Members(members, _) => {
+                members.iter_mut().for_each(|(_, part)| part.allow_null())
+            }
+            DocumentTemplate::WholeResultWithNull | DocumentTemplate::Placeholder(_) => {}
+        }
+        self
+    }
+
     /// Appends the document. Returns whether no other record can have its `_id`.
     pub fn write(&self, result: &Value<'_>, record_id: RecordId, out: &mut Vec<u8>) -> Result<bool, String> {
         let id = match self {
             DocumentTemplate::Members(_, id) => *id,
-            DocumentTemplate::WholeResult if result.get("_id").is_some() => Id::Other,
+            DocumentTemplate::WholeResult | DocumentTemplate::WholeResultWithNull
+                if result.get("_id").is_some() =>
+            {
+                Id::Other
+            }
             _ => Id::Added,
         };
         bson::document(DEPTH_MAX, out, |depth, out| {
@@ -63,6 +83,9 @@ impl DocumentTemplate {
             }
             match self {
                 DocumentTemplate::WholeResult => bson::members(as_object(result)?, depth, out),
+                DocumentTemplate::WholeResultWithNull => {
+                    bson::members(as_object(&missing_as_null(result))?, depth, out)
+                }
                 DocumentTemplate::Members(members, _) => write_members(members, result, depth, out),
                 DocumentTemplate::Placeholder(template) => {
                     with_value(template, result, |value| match value.get("_id") {
@@ -101,11 +124,28 @@ impl Part {
         })
     }
 
+    fn allow_null(&mut self) {
+        match self {
+            Part::Quoted(template) | Part::Unquoted(template) => {
+                let template = template.clone();
+                let part = std::mem::replace(self, Part::Constant(Value::Null));
+                *self = Part::OrNull(template, Box::new(part));
+            }
+            Part::Array(items) => items.iter_mut().for_each(Part::allow_null),
+            Part::Object(members) => members.iter_mut().for_each(|(_, part)| part.allow_null()),
+            Part::Constant(_) | Part::OrNull(..) => {}
+        }
+    }
+
     fn write(&self, result: &Value<'_>, depth: usize, out: &mut Vec<u8>) -> Written {
         match self {
             Part::Constant(value) => bson::value(value, depth, out),
             Part::Quoted(template) => bson::text(out, |out| template.render(result, out)),
             Part::Unquoted(template) => with_value(template, result, |value| bson::value(value, depth, out)),
+            Part::OrNull(template, part) => match template.value(result)? {
+                Value::Missing => bson::value(&Value::Null, depth, out),
+                _ => part.write(result, depth, out),
+            },
             Part::Array(items) => {
                 bson::array(items, depth, out, |item, depth, out| item.write(result, depth, out))
             }
@@ -133,6 +173,18 @@ fn with_value<T>(
 ) -> Result<T, String> {
     let value = template.value(result)?;
     write(value.as_bytes().and_then(Value::from_json).as_ref().unwrap_or(&value))
+}
+
+/// A rule limits the depth of its values.
+fn missing_as_null<'a>(value: &'a Value<'a>) -> Value<'a> {
+    match value {
+        Value::Missing => Value::Null,
+        Value::Array(items) => Value::array(items.iter().map(missing_as_null)),
+        Value::Object(object) => Value::Object(
+            object.iter().map(|(name, member)| (name.into(), missing_as_null(member))).collect(),
+        ),
+        other => other.clone(),
+    }
 }
 
 fn as_object<'a>(value: &'a Value<'a>) -> Result<&'a Object<'a>, &'static str> {
@@ -186,6 +238,21 @@ mod tests {
             &mut out,
         )?;
         Ok((Document::from_reader(&*out).unwrap(), has_own_id))
+    }
+
+    #[test]
+    fn a_missing_value_can_be_null() {
+        let result = Value::object([("v", Value::Missing), ("n", Value::Int(1))]);
+        for (template, expected) in [
+            ("", doc! {"n": 1, "v": null}),
+            (r#"{"a": [${v}, "${x}", "-${v}", "${n}"]}"#, doc! {"a": [null, null, "-undefined", "1"]}),
+        ] {
+            let (template, mut out) = (DocumentTemplate::new(template).unwrap(), Vec::new());
+            template.with_null_for_missing().write(&result, RecordId([7; 12]), &mut out).unwrap();
+            let mut document = Document::from_reader(&*out).unwrap();
+            document.remove("_id");
+            assert_eq!(document, expected);
+        }
     }
 
     #[test]

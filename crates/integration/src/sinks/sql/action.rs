@@ -1,5 +1,5 @@
 //! The action of all SQL databases. The parts of its record are the statement, a hash of its placeholders, and each parameter behind
-//! the number of its kind.
+//! the number of its kind. For ClickHouse the id of the record follows.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -8,13 +8,13 @@ use std::sync::Arc;
 use connectors::sql::ParameterKind;
 use rules::{Escape, Template, Value};
 
-use super::sink::{SqlSink, Target};
+use super::sink::{ID_MARK, SqlSink, Target};
 use super::syntax::{Parsed, Place, parse};
 use crate::component::{Encoder, Origin};
 use crate::delivery::{Sink, order_key};
 use crate::environment::Environment;
 use crate::form::Params;
-use crate::sinks::data::Writer;
+use crate::sinks::data::{Format, Writer};
 
 struct SqlEncoder<T> {
     statement: String,
@@ -62,7 +62,7 @@ pub(super) fn compile<T: Target>(
 }
 
 impl<T: Target> Encoder for SqlEncoder<T> {
-    fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let mut record = Writer::new(T::FORMAT, out);
         record.part(self.statement.as_bytes());
         record.part(&self.placeholders);
@@ -79,7 +79,11 @@ impl<T: Target> Encoder for SqlEncoder<T> {
                     template.render(result, out)
                 }
             })
-        })
+        })?;
+        if T::FORMAT == Format::ClickHouse {
+            record.part_with(|out| out.extend([ID_MARK].iter().chain(&origin.record_id.0)));
+        }
+        Ok(())
     }
 
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {

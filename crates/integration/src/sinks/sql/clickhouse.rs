@@ -1,16 +1,21 @@
 //! ClickHouse, by its HTTP interface. A batch is one `INSERT`.
 //!
 //! An `INSERT` takes no parameters there, so the values are escaped: as `JSONEachRow`, or as `Values` if the row has expressions.
+//!
+//! A table may skip an insert that equals an earlier one. A token from the ids of the records limits that to true repeats (ADR 0068).
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use connectors::http::{Api, Reply, query};
 use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, WriteError};
+use parking_lot::Mutex;
 use serde_json::Value;
+use xxhash_rust::xxh3::Xxh3;
 
 use super::action::compile;
 use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, SERVER, SQL, SYNC_TIMEOUT, USERNAME};
-use super::lexer::Dialect;
+use super::lexer::{Dialect, tokens};
 use super::sink::{SqlSink, Target};
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::delivery::Sink;
@@ -32,6 +37,11 @@ const OF_SERVER: [u32; 18] =
 /// Limits of time, memory and partitions, which a smaller batch may meet.
 const OF_SIZE: [u32; 3] = [159, 241, TOO_MANY_PARTS];
 const TOO_MANY_PARTS: u32 = 252;
+/// Wrong syntax and an unknown setting: the answers to a token before version 22.
+const OF_OLD_SERVER: [u32; 2] = [62, 115];
+/// An old server gets a token again after this time, as it may have been upgraded.
+const OLD_SERVER_TIME: Duration = Duration::from_secs(600);
+const JSON_FORMAT: &str = "FORMAT JSONEachRow\n";
 
 #[rustfmt::skip]
 pub const BACKEND_CLICKHOUSE: ResourceType = ResourceType {
@@ -63,6 +73,8 @@ pub(super) struct ClickHouse {
     api: Api,
     /// The path and query of all requests.
     target: String,
+    /// The time at which the server has last refused a token.
+    found_old: Mutex<Option<Instant>>,
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
@@ -72,7 +84,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     let api = api.with_login(if user.is_empty() && !key.is_empty() { "default" } else { user }, key)?;
     // Without the second parameter the status may be sent before the query has ended.
     let target = format!("/?{}", query(&[("database", config.text("database")), ("wait_end_of_query", "1")]));
-    Ok(Arc::new(SqlSink::new(Arc::new(ClickHouse { api, target }), size)))
+    Ok(Arc::new(SqlSink::new(Arc::new(ClickHouse { api, target, found_old: Mutex::default() }), size)))
 }
 
 impl Target for ClickHouse {
@@ -81,7 +93,19 @@ impl Target for ClickHouse {
 
     async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
         let body = body(rows).ok_or_else(|| ErrorClass::Value.because(FOREIGN.into()))?;
-        self.run(body, "").await.map(|()| rows.count())
+        let is_old = self.found_old.lock().is_some_and(|at| at.elapsed() < OLD_SERVER_TIME);
+        if !is_old {
+            let reply = self.post(&self.target, with_token(rows, &body)).await?;
+            if !may_be_old(&reply) {
+                return self.expect(&reply, "").map(|()| rows.count());
+            }
+        }
+        let reply = self.post(&format!("{}&insert_deduplicate=0", self.target), body).await?;
+        // A statement with a mistake of its own fails in both forms.
+        if !is_old && !may_be_old(&reply) {
+            *self.found_old.lock() = Some(Instant::now());
+        }
+        self.expect(&reply, "").map(|()| rows.count())
     }
 
     async fn check(&self) -> Result<(), String> {
@@ -90,24 +114,56 @@ impl Target for ClickHouse {
 }
 
 impl ClickHouse {
-    /// Another answer than the expected one is a late error, or comes from another kind of server.
     async fn run(&self, body: Vec<u8>, expected: &str) -> Result<(), WriteError> {
-        let reply = self
-            .api
-            .send("POST", &self.target, &[], body)
-            .await
-            .map_err(|why| ErrorClass::Timeout.because(why))?;
+        self.expect(&self.post(&self.target, body).await?, expected)
+    }
+
+    async fn post(&self, target: &str, body: Vec<u8>) -> Result<Reply, WriteError> {
+        self.api.send("POST", target, &[], body).await.map_err(|why| ErrorClass::Timeout.because(why))
+    }
+
+    /// Another answer than the expected one is a late error, or comes from another kind of server.
+    fn expect(&self, reply: &Reply, expected: &str) -> Result<(), WriteError> {
         if reply.status == 200 && reply.body.trim() == expected {
             return Ok(());
         }
-        Err(class_of(&reply).because(self.api.explain(reply.status, &reply.body)))
+        Err(class_of(reply).because(self.api.explain(reply.status, &reply.body)))
     }
+}
+
+fn may_be_old(reply: &Reply) -> bool {
+    code_in(&reply.body).is_some_and(|code| OF_OLD_SERVER.contains(&code))
+}
+
+fn code_in(body: &str) -> Option<u32> {
+    body.strip_prefix("Code: ")?.split(['.', ',']).next()?.parse().ok()
+}
+
+/// Puts the token among the settings of the statement in `body`, unless its author has chosen the deduplication there.
+pub(super) fn with_token(rows: &Rows<'_>, body: &[u8]) -> Vec<u8> {
+    let [head, ..] = rows.statement.split().unwrap_or_default();
+    let start = head.strip_suffix(JSON_FORMAT).unwrap_or_else(|| head.trim_end_matches(char::is_alphabetic));
+    let words = tokens(start, Dialect::ClickHouse).unwrap_or_default();
+    if words.iter().any(|word| word.is(&["insert_deduplication_token"])) {
+        return body.to_vec();
+    }
+    let mut hash = Xxh3::new();
+    rows.ids.iter().for_each(|id| hash.update(id));
+    hash.update(body);
+    // Records of release 0.3 have no id. They may come twice, but must not be skipped.
+    if rows.ids.len() < rows.count() {
+        hash.update(&platform::random::bytes::<16>());
+    }
+    let has_settings = words.iter().any(|word| word.depth == 0 && word.is(&["="]));
+    let before = if has_settings { "," } else { " SETTINGS" };
+    let start_text =
+        format!("{}{before} insert_deduplication_token = '{:032x}' ", start.trim_end(), hash.digest128());
+    [start_text.as_bytes(), &body[start.len()..]].concat()
 }
 
 /// The status says little: older servers answer most errors with 500.
 pub(super) fn class_of(Reply { status, body }: &Reply) -> ErrorClass {
-    let code = body.strip_prefix("Code: ").and_then(|rest| rest.split(['.', ',']).next()?.parse().ok());
-    match (code, status) {
+    match (code_in(body), status) {
         (Some(TOO_MANY_PARTS), _) if !body.contains("Too many partitions") => ErrorClass::Server,
         (Some(code), _) if OF_VALUE.contains(&code) => ErrorClass::Value,
         (Some(code), _) if OF_STATEMENT.contains(&code) => ErrorClass::Statement,

@@ -31,13 +31,13 @@ pub(super) const SQL: Field = Field::new("sql", Kind::LongText, ["Statement", "S
     ["One statement. Placeholders stand for values, with or without quotes.", "一条 SQL 语句。占位符代表值，可带引号，也可不带。"])
     .default("INSERT INTO messages (clientid, topic, payload) VALUES (${clientid}, ${topic}, ${payload})").required();
 #[rustfmt::skip]
-pub(super) const INSERT_NULL: Field = Field::new("sql_insert_null", Kind::Flag, ["Missing is NULL", "缺失值写为 NULL"],
+pub const INSERT_NULL: Field = Field::new("sql_insert_null", Kind::Flag, ["Missing is NULL", "缺失值写为 NULL"],
     ["A missing value becomes NULL instead of the text `undefined`.", "缺失的值写为 NULL，而不是文本 `undefined`。"]).default("false");
 #[rustfmt::skip]
 pub(super) const INSERT_MODE: Field = Field::new("insert_mode", Kind::Choice(&["async", "sync"]), ["Mode", "写入模式"],
     ["With `sync` the PUBACK waits for the first answer of the database.", "`sync` 表示 PUBACK 等待数据库的首次应答。"]).default("async");
 #[rustfmt::skip]
-pub(super) const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Number(0, 3_600_000), ["Sync timeout", "同步超时"],
+pub const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Number(0, 3_600_000), ["Sync timeout", "同步超时"],
     ["Milliseconds that a PUBACK may wait with `sync`.", "`sync` 模式下 PUBACK 最长等待的毫秒数。"]).default("5000");
 
 /// Prepares the connections to PostgreSQL or MySQL.

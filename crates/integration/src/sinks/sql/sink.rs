@@ -17,6 +17,8 @@ use crate::sinks::data::{FOREIGN, Format, Reader};
 const SERIAL_TIME: Duration = Duration::from_secs(600);
 /// An error may quote a whole payload.
 const CAUSE_CHARACTERS_MAX: usize = 400;
+/// Begins the part with the id of a record. It is no kind of parameter, so release 0.3 ends the row there.
+pub(super) const ID_MARK: u8 = 0xff;
 
 /// The connections to a database.
 pub(super) trait Target: Send + Sync + 'static {
@@ -151,11 +153,14 @@ pub(super) fn leading_rows<'a>(format: Format, records: impl Iterator<Item = &'a
     let (statement, placeholders) = (first.next_text()?, first.next()?);
     let mut rows = Rows::new(Statement(statement));
     for mut parts in records {
+        let id =
+            (format == Format::ClickHouse).then(|| parts.clone().skip(2).last()?.strip_prefix(&[ID_MARK]));
         if !parts.by_ref().take(2).eq([statement.as_bytes(), placeholders])
             || !rows.push(parts.map_while(Parameter::decode))
         {
             break;
         }
+        rows.ids.extend(id.flatten());
     }
     (rows.count() > 0).then_some(rows)
 }

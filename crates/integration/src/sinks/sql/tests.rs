@@ -174,6 +174,34 @@ fn values_for_clickhouse_are_escaped_for_their_format() {
 }
 
 #[test]
+fn only_a_repeated_batch_has_the_same_token_for_clickhouse() {
+    let sent = |data: &[u8]| {
+        let rows = leading_rows(Format::ClickHouse, [data].into_iter()).unwrap();
+        String::from_utf8(clickhouse::with_token(&rows, &clickhouse::body(&rows).unwrap())).unwrap()
+    };
+    for (sql, start, end) in [
+        (
+            "insert into t (a) values (${p})",
+            "insert into t (a) SETTINGS ",
+            "' FORMAT JSONEachRow\n{\"a\":\"x\"}",
+        ),
+        ("insert into settings(a)values(${p}, 1)", "insert into settings(a) SETTINGS ", "' values('x', 1)"),
+        ("insert into t settings a = 1 values (${p})", "insert into t settings a = 1, ", "' values ('x')"),
+    ] {
+        let data = record::<clickhouse::ClickHouse>(sql, "x");
+        let text = sent(&data);
+        assert!(
+            text.starts_with(&format!("{start}insert_deduplication_token = '")) && text.ends_with(end),
+            "{text}"
+        );
+        assert_eq!(sent(&data), text);
+        assert_ne!(sent(&[&data[..data.len() - 1], &[1]].concat()), text);
+        let of_0_3 = &data[..data.len() - 4 - 1 - 12];
+        assert!(sent(of_0_3) != sent(of_0_3) && sent(of_0_3).ends_with(end));
+    }
+}
+
+#[test]
 fn errors_of_clickhouse_are_known_by_their_codes() {
     for (status, body, class) in [
         (500, "Code: 27, e.displayText() = …", ErrorClass::Value),
