@@ -4,6 +4,7 @@ mod administration;
 mod buffers;
 mod changes;
 mod order;
+mod parameters;
 pub mod receiver;
 mod replication;
 mod republish;

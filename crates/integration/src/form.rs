@@ -33,7 +33,7 @@ pub enum Kind {
     /// A whole number with its smallest and largest value.
     Number(u64, u64),
     Flag,
-    /// A time with its unit, or a number of milliseconds.
+    /// A time with its unit. A number below 100 means seconds, as in 4.2, and a larger one milliseconds.
     Duration,
     /// A size with its unit, or a number of bytes.
     Bytes,
@@ -90,7 +90,10 @@ impl Field {
             }
             Kind::Flag => (text.and_then(flag).map(Value::from), "true or false".into()),
             Kind::Duration => {
-                (same(text.and_then(duration).is_some()), "a time such as 5s, up to a year".into())
+                // With the unit, a node of 0.3 and EMQ X 4.4 read the same time.
+                let with_unit = text.and_then(bare_seconds).map(|seconds| format!("{seconds}s").into());
+                let checked = with_unit.or_else(|| same(text.and_then(duration).is_some()));
+                (checked, "a time such as 5s, up to a year".into())
             }
             Kind::Bytes => (same(text.and_then(bytes).is_some()), "a size such as 256MB".into()),
             Kind::Choice(words) => {
@@ -227,7 +230,14 @@ fn flag(text: &str) -> Option<bool> {
     }
 }
 
+fn bare_seconds(text: &str) -> Option<f64> {
+    text.trim().parse().ok().filter(|seconds| (0.001..100.0).contains(seconds))
+}
+
 fn duration(text: &str) -> Option<Duration> {
+    if let Some(seconds) = bare_seconds(text) {
+        return Some(Duration::from_secs_f64(seconds));
+    }
     // Settings files have no zero with a unit, but the exports of EMQX Enterprise do.
     if matches!(text.trim(), "0ms" | "0s" | "0m" | "0h") {
         return Some(Duration::ZERO);
@@ -283,6 +293,21 @@ mod tests {
             json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1})
         );
         assert_eq!(params.complete(FIELDS).unwrap().bytes("size"), 1024);
+    }
+
+    #[test]
+    fn a_small_time_without_a_unit_is_seconds() {
+        for (given, stored, milliseconds) in [
+            (json!(5), json!("5s"), 5_000),
+            (json!(" 99"), json!("99s"), 99_000),
+            (json!(0.5), json!("0.5s"), 500),
+            (json!(100), json!(100), 100),
+            (json!(0), json!(0), 0),
+            (json!("5ms"), json!("5ms"), 5),
+        ] {
+            let params = checked(json!({"url": "u", "wait": given})).unwrap();
+            assert_eq!((&params.0["wait"], params.duration("wait").as_millis()), (&stored, milliseconds));
+        }
     }
 
     #[test]

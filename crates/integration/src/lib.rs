@@ -13,10 +13,12 @@ pub mod environment;
 pub mod events;
 pub mod exhook;
 pub mod form;
+pub mod former;
 mod mqtt_sources;
 mod service;
 pub mod sinks;
 pub mod source;
+pub mod warnings;
 pub mod web_hook;
 
 pub use service::Integration;

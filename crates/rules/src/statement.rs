@@ -10,6 +10,7 @@ use crate::json;
 use crate::operator::filter_matches;
 use crate::program::Program;
 use crate::run::run;
+use crate::selection::Selection;
 use crate::syntax::{self, SyntaxError};
 use crate::value::Value;
 use crate::warnings::Warnings;
@@ -21,6 +22,7 @@ const EVENTS: &str = "$events/";
 pub struct Statement {
     topics: Vec<String>,
     warnings: Vec<String>,
+    selection: Selection,
     program: Program,
 }
 
@@ -32,7 +34,8 @@ impl Statement {
         let columns = columns_of(&topics);
         let mut warnings = Warnings::of(sql, &query, &columns);
         let program = compile(&query, &columns, &mut warnings);
-        Ok(Statement { topics, warnings: warnings.into_texts(), program })
+        let selection = Selection::of(&query, &columns);
+        Ok(Statement { topics, warnings: warnings.into_texts(), selection, program })
     }
 
     /// The filters and events of `FROM`, as they are written. There is at least one, and they need not be valid.
@@ -43,6 +46,11 @@ impl Statement {
     /// The traps in the statement, each with its line and column.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
+    }
+
+    /// The names that its results can have.
+    pub fn selection(&self) -> &Selection {
+        &self.selection
     }
 
     /// Returns the results for an event that matches `FROM`. Each is an object, and `SELECT` gives at most one.

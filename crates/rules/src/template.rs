@@ -30,7 +30,7 @@ const FRAMING_HEADERS: [&str; 10] = [
 pub enum Escape {
     /// Values are written as they are.
     Plain,
-    /// A body or payload. A template that is JSON gives JSON, an empty one gives the whole result, and any other is plain.
+    /// A body or payload. A template of one or several JSON values gives JSON, an empty one gives the whole result, and any other is plain.
     Body,
     /// The path and query of a URL. Values are percent-encoded, except for the slashes of `${topic}`. Dot segments are refused.
     UrlPath,
@@ -49,6 +49,8 @@ pub struct Template {
     /// The text behind the last placeholder.
     end: String,
     escape: Escape,
+    /// The template is JSON lines, so no value may end a line.
+    has_lines: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +92,7 @@ impl Template {
             });
             rest = after;
         }
-        let mut template = Template { placeholders, end: constant(rest), escape };
+        let mut template = Template { placeholders, end: constant(rest), escape, has_lines: false };
         if escape == Escape::Body {
             template.detect_json();
             return Ok(template);
@@ -99,6 +101,40 @@ impl Template {
             template.placeholders.iter().flat_map(|it| [&it.before, "1"]).chain([&*template.end]).collect();
         template.check(sample.as_bytes())?;
         Ok(template)
+    }
+
+    /// Returns the names of the placeholders in a text.
+    pub fn names_in(mut text: &str) -> impl Iterator<Item = &str> {
+        std::iter::from_fn(move || {
+            let (_, name, after) = split_placeholder(text)?;
+            text = after;
+            Some(name)
+        })
+    }
+
+    /// Returns the first placeholder of a body that stands in quotes and is not escaped. A device could end those quotes.
+    pub fn unescaped_in_quotes(text: &str) -> Option<&str> {
+        let template = Template::new(text, Escape::Body).ok()?;
+        template.placeholders.first().filter(|it| it.encoding == Encoding::Plain)?;
+        let pieces = template.placeholders.iter().map(|it| &it.before).chain([&template.end]);
+        let (mut names, mut open, mut quoted) = (Template::names_in(text), None, None);
+        for piece in pieces {
+            let mut previous = ' ';
+            for letter in piece.chars() {
+                match (letter, open) {
+                    _ if previous == '\\' => {}
+                    (_, Some(quote)) if letter == quote && quoted.is_some() => return quoted,
+                    (_, Some(quote)) if letter == quote => open = None,
+                    // An apostrophe within a word opens nothing.
+                    ('\'', None) if previous.is_alphanumeric() => {}
+                    ('"' | '\'', None) => open = Some(letter),
+                    _ => {}
+                }
+                previous = if previous == '\\' { ' ' } else { letter };
+            }
+            quoted = quoted.or(names.next().filter(|_| open.is_some()));
+        }
+        None
     }
 
     /// Appends the text for a result. After an error `out` is as it was.
@@ -135,6 +171,13 @@ impl Template {
             out.extend_from_slice(placeholder.before.as_bytes());
             let at = out.len();
             placeholder.encoding.write(&*value?, out);
+            if self.has_lines {
+                // Strings are escaped, so these line ends are white space of an embedded value.
+                out[at..]
+                    .iter_mut()
+                    .filter(|byte| matches!(byte, b'\n' | b'\r'))
+                    .for_each(|byte| *byte = b' ');
+            }
             // One value is exempt, so that a payload of any size can be forwarded.
             longest = longest.max(out.len() - at);
             if out.len() - start - longest > BYTES_MAX {
@@ -168,7 +211,7 @@ impl Template {
     /// Checks a whole text, because harmless parts can combine to a harmful one.
     fn check(&self, text: &[u8]) -> Result<(), &'static str> {
         match self.escape {
-            Escape::Body if self.has_number_parts() && !json::is_valid(text) => {
+            Escape::Body if self.has_number_parts() && !json_values(text).all(json::is_valid) => {
                 Err("a value does not fit into a number of the JSON template")
             }
             Escape::UrlPath if has_dot_segment(text) => Err("the path has a segment \".\" or \"..\""),
@@ -196,7 +239,7 @@ impl Template {
         self.placeholders.iter().any(|it| it.encoding == Encoding::InJsonNumber)
     }
 
-    /// Chooses the encodings for JSON if the template is an object, array or string when it is filled with samples.
+    /// Chooses the encodings for JSON if the template, filled with samples, is an object, array or string, or a series of values.
     fn detect_json(&mut self) {
         let (mut sample, mut encodings) = (String::new(), Vec::new());
         let (mut in_string, mut is_escaped) = (false, false);
@@ -207,12 +250,14 @@ impl Template {
                 is_escaped = byte == b'\\' && !is_escaped;
             }
             sample += &placeholder.before;
-            let after = self.placeholders.get(index + 1).map_or(&self.end, |next| &next.before);
+            let next = self.placeholders.get(index + 1);
+            let after = next.map_or(&self.end, |next| &next.before);
+            let touches_next = next.is_some() && after.is_empty();
             let (encoding, value) = if in_string {
                 (Encoding::InJsonString, "x")
             } else if after.trim_start().starts_with(':') {
                 (Encoding::JsonKey, "\"x\"")
-            } else if sample.ends_with(in_number) || after.is_empty() || after.starts_with(in_number) {
+            } else if sample.ends_with(in_number) || touches_next || after.starts_with(in_number) {
                 (Encoding::InJsonNumber, "1")
             } else {
                 (Encoding::JsonValue, "1")
@@ -221,7 +266,12 @@ impl Template {
             encodings.push(encoding);
         }
         sample += &self.end;
-        if sample.trim_start().starts_with(['{', '[', '"']) && json::is_valid(sample.as_bytes()) {
+        let values: Vec<_> = json_values(sample.as_bytes()).collect();
+        // A placeholder alone on its line is JSON only beside an object, as in the bulk API of Elasticsearch.
+        let looks_like_json = values.iter().any(|value| value.starts_with(b"{"))
+            || values.iter().all(|value| matches!(value, [b'[' | b'"', ..]));
+        if looks_like_json && values.iter().all(|value| json::is_valid(value)) {
+            self.has_lines = sample.contains('\n') && values.iter().all(|value| !value.contains(&b'\n'));
             self.placeholders.iter_mut().zip(encodings).for_each(|(it, encoding)| it.encoding = encoding);
         }
     }
@@ -243,6 +293,29 @@ impl Encoding {
             (Encoding::InJsonNumber, _) => write_percent(&value.to_text(), b"+-.", out),
         }
     }
+}
+
+/// Splits a text at the line ends outside of brackets, and between two objects. The parts are not empty, and need not be valid.
+fn json_values(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        rest = rest.trim_ascii_start();
+        let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
+        let end = rest.iter().enumerate().position(|(at, byte)| {
+            let is_end =
+                !in_string && depth == 0 && (*byte == b'\n' || (*byte == b'{' && at > 0 && rest[0] == b'{'));
+            in_string ^= *byte == b'"' && !is_escaped;
+            is_escaped = *byte == b'\\' && !is_escaped;
+            match byte {
+                b'{' | b'[' if !in_string => depth += 1,
+                b'}' | b']' if !in_string => depth = depth.saturating_sub(1),
+                _ => {}
+            }
+            is_end
+        });
+        let value;
+        (value, rest) = rest.split_at(end.unwrap_or(rest.len()));
+        Some(value).filter(|value| !value.is_empty())
+    })
 }
 
 /// Returns the text before the first placeholder, its name, and the text behind it. A placeholder ends on its line.

@@ -8,6 +8,7 @@ use integration::delivery::FirstStamps;
 use integration::engine::{ResourceStatus, check_change, check_resource};
 use integration::form::Params;
 use integration::source::Report;
+use integration::warnings;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -16,7 +17,7 @@ use serde_json::json;
 use super::rules::{ApplyRules, already_exists, body_fields, is_test, not_found, unknown};
 use crate::ctl::term::json_term;
 use crate::rest::answer::OfNode;
-use crate::rest::schema::OrDone;
+use crate::rest::schema::{OrDone, Warned};
 use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
@@ -29,10 +30,10 @@ use crate::state::Admin;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/resources" create, "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect." (ResourceBody) -> OrDone<ResourceView> where ["test"];
+    POST "/api/v4/resources" create, "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect." (ResourceBody) -> Warned<OrDone<ResourceView>> where ["test"];
     GET "/api/v4/resources" list, "Lists the resources. With status=nodes each has its status on each node." -> Vec<ResourceView> where ["status"];
     GET "/api/v4/resources/{id}" show, "Returns a resource, and checks it on each node." -> ResourceView;
-    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource. Its rules go on, and keep their waiting records." (ResourceBody) -> Done;
+    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource. Its rules go on, and keep their waiting records." (ResourceBody) -> Warned<Done>;
     POST "/api/v4/resources/{id}" reconnect, "Connects a resource again on all nodes." -> Done;
     DELETE "/api/v4/resources/{id}" delete, "Deletes a resource that no enabled rule uses." -> Done;
     GET "/api/v4/resource_status/{id}" status, "Checks a resource on this node." -> ResourceStatus;
@@ -68,6 +69,9 @@ struct ResourceView {
     description: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<ResourceHealth>,
+    /// Probable mistakes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -79,8 +83,9 @@ enum ResourceHealth {
 
 impl ResourceView {
     fn new(resource: Resource, status: Option<ResourceHealth>) -> ResourceView {
+        let warnings = warnings::of_resource(&resource);
         let Resource { id, type_name, config, description, .. } = secrets::hide_in_resource(resource);
-        ResourceView { id, r#type: type_name, config, description, status }
+        ResourceView { id, r#type: type_name, config, description, status, warnings }
     }
 }
 
@@ -90,14 +95,14 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let id = fields.require(&["type"]).and_then(|()| fields.text("id")).map_err(Refusal::bad_arguments)?;
     let tables = admin.rules.lock().await?;
     if is_test(&request, &fields)? {
-        let resource =
+        let (resource, warnings) =
             checked(admin, &tables, &fields, Resource { id: id.unwrap_or_default(), ..Resource::default() })?;
         drop(tables);
-        return test(admin, &request, &resource).await;
+        return test(admin, &request, &resource, &warnings).await;
     }
     // Forms send an empty id for none.
     let id = tables.resources.free_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
-    let resource = checked(
+    let (resource, warnings) = checked(
         admin,
         &tables,
         &fields,
@@ -106,13 +111,17 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
     query::cluster(admin, ApplyRules).await?;
-    Answer::data(&ResourceView::new(resource, None))
+    Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
 }
 
-async fn test(admin: &Admin, request: &Request, resource: &Resource) -> Result<Answer> {
-    let Err(cause) = admin.integration.engine.test_resource(resource).await else { return Answer::ok() };
+async fn test(admin: &Admin, request: &Request, resource: &Resource, warnings: &[String]) -> Result<Answer> {
+    let Err(cause) = admin.integration.engine.test_resource(resource).await else {
+        return Answer::ok_with_warnings(warnings);
+    };
     let message = if request.is_classic() { "Init resource failure!" } else { &cause };
-    Err(Refusal::new(Code::Unreachable, "init_resource", message).with("cause", cause))
+    Err(Refusal::new(Code::Unreachable, "init_resource", message)
+        .with("cause", cause)
+        .with_warnings(warnings))
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
@@ -120,7 +129,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let missing = || Refusal::new(Code::BadRequest, "not_found", format!("Resource not found:{id}"));
     let earlier = tables.resources.by_id.get(&id).ok_or_else(missing)?;
     let (fields, name) = (body_fields(&body)?, &earlier.type_name);
-    let resource = checked(admin, &tables, &fields, earlier.clone())?;
+    let (resource, warnings) = checked(admin, &tables, &fields, earlier.clone())?;
     if resource.type_name != *name {
         return Err(Refusal::bad_arguments("the type of a resource cannot change"));
     }
@@ -131,12 +140,12 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     }
     if is_test(&request, &fields)? {
         drop(tables);
-        return test(admin, &request, &resource).await;
+        return test(admin, &request, &resource, &warnings).await;
     }
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
     query::cluster(admin, ApplyRules).await?;
-    Answer::ok()
+    Answer::ok_with_warnings(&warnings)
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
@@ -148,13 +157,20 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::ok()
 }
 
-/// Returns the resource with the fields of a request, its stored secrets, and its defaults.
-fn checked(admin: &Admin, tables: &Tables, fields: &Fields<'_>, resource: Resource) -> Result<Resource> {
+/// Returns the resource with the fields of a request, its stored secrets, and its defaults; and the warnings about it.
+fn checked(
+    admin: &Admin,
+    tables: &Tables,
+    fields: &Fields<'_>,
+    resource: Resource,
+) -> Result<(Resource, Vec<String>)> {
     let stored = tables.resources.by_id.get(&resource.id);
     let mut resource = fields.resource(resource).map_err(Refusal::bad_arguments)?;
     secrets::restore_in_resource(&mut resource, stored).map_err(Refusal::bad_arguments)?;
-    check_resource(&mut resource, &admin.integration.engine.environment()).map_err(Refusal::bad_arguments)?;
-    Ok(resource)
+    let outcome = check_resource(&mut resource, &admin.integration.engine.environment());
+    let warnings = [fields.unknown_in_resource(), warnings::of_resource(&resource)].concat();
+    outcome.map_err(|why| Refusal::bad_arguments(why).with_warnings(&warnings))?;
+    Ok((resource, warnings))
 }
 
 fn refuse_if_used(tables: &Tables, id: &str) -> Result<()> {

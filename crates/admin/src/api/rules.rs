@@ -74,7 +74,8 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let body = request.body()?;
     let fields = body_fields(&body)?;
     if is_test(&request, &fields)? {
-        return trial::run(admin, sql(&fields)?, request).await;
+        let warnings = draft_warnings(admin, &fields).await?;
+        return trial::run(admin, sql(&fields)?, request, warnings).await;
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
     let tables = admin.rules.lock().await?;
@@ -89,7 +90,15 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let rule = fields.rule(Rule { id, enabled: true, created_at, ..Rule::default() });
     let rule = save(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
     drop(tables);
-    answer(admin, rule).await
+    answer(admin, rule, fields.unknown_in_rule()).await
+}
+
+/// The warnings about the rule of a test. Its actions may be incomplete or missing.
+async fn draft_warnings(admin: &Admin, fields: &Fields<'_>) -> Result<Vec<String>> {
+    let rule = fields.rule(Rule::default()).unwrap_or_default();
+    let resources = admin.rules.lock().await?.resources.used_by(&rule);
+    let statement = Statement::compile(&sql(fields)?).map_err(trial::syntax_error)?;
+    Ok([view::warnings_of(&statement, &rule.actions, &resources), fields.unknown_in_rule()].concat())
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
@@ -101,7 +110,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown("Rule", &id))?;
     let rule = save(admin, &tables, fields.rule(earlier.clone()).map_err(Refusal::bad_arguments)?).await?;
     drop(tables);
-    let answer = answer(admin, rule).await?;
+    let answer = answer(admin, rule, fields.unknown_in_rule()).await?;
     delete_former_buffers(admin, &id).await?;
     Ok(answer)
 }
@@ -157,7 +166,11 @@ async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
         engine::check_rule(&mut rule, &resources, &admin.integration.engine.environment()).map_err(
             |why| match why {
                 Invalid::Syntax(error) => trial::syntax_error(error),
-                other => Refusal::bad_arguments(other),
+                other => {
+                    let statement = Statement::compile(&rule.rawsql);
+                    let warnings = statement.map(|it| view::warnings_of(&it, &rule.actions, &resources));
+                    Refusal::bad_arguments(other).with_warnings(&warnings.unwrap_or_default())
+                }
             },
         )?;
     }
@@ -173,7 +186,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn show(admin: &Admin, request: Request) -> Result<Answer> {
-    answer(admin, find(admin, &request).await?).await
+    answer(admin, find(admin, &request).await?, Vec::new()).await
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
@@ -236,8 +249,13 @@ async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     Err(Refusal::new(Code::NotFound, "not_found", "No message or event has matched FROM in time"))
 }
 
-async fn answer(admin: &Admin, rule: Rule) -> Result<Answer> {
-    Answer::data(&views(admin, vec![rule]).await?.pop())
+/// `warnings` are those about the request.
+async fn answer(admin: &Admin, rule: Rule, warnings: Vec<String>) -> Result<Answer> {
+    let mut view = views(admin, vec![rule]).await?.pop();
+    if let Some(view) = &mut view {
+        view.warnings.extend(warnings);
+    }
+    Answer::data(&view)
 }
 
 /// Adds the counters of all running nodes. These use the rules when they have replied.
@@ -255,7 +273,12 @@ async fn views(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
             statuses.extend(more);
         }
     }
-    Ok(rules.into_iter().map(|rule| RuleView::new(admin, rule, &by_node)).collect())
+    let tables = admin.rules.lock().await?;
+    let view = |rule| {
+        let resources = tables.resources.used_by(&rule);
+        RuleView::new(admin, rule, &resources, &by_node)
+    };
+    Ok(rules.into_iter().map(view).collect())
 }
 
 /// Returns the rule of the path.

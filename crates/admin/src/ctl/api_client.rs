@@ -43,6 +43,13 @@ pub(super) struct ApiClient {
     connection: Option<(Runtime, SendRequest<Full<Bytes>>)>,
     /// Members whose part is missing in an answer so far.
     pub silent: BTreeSet<String>,
+    /// The warnings that have come beside the data or the refusal of a change.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Warned {
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -67,6 +74,7 @@ impl ApiClient {
             change_timeout: CHANGE_TIMEOUT,
             connection: None,
             silent: BTreeSet::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -142,7 +150,12 @@ impl ApiClient {
         path: &str,
         body: Option<Value>,
     ) -> Result<Envelope<T>, Failure> {
-        let envelope: Envelope<T> = decode(&self.exchange(method, path, body)?)?;
+        let answer = self.exchange(method, path, body)?;
+        if method != Method::GET {
+            self.warnings
+                .extend(serde_json::from_slice(&answer).into_iter().flat_map(|it: Warned| it.warnings));
+        }
+        let envelope: Envelope<T> = decode(&answer)?;
         self.silent.extend(envelope.meta.silent.iter().cloned());
         Ok(envelope)
     }

@@ -141,6 +141,9 @@ fn run_command(
         if let Some(args) = command.matches(words) {
             let mut call = Call { args, api: ApiClient::new(node), json, out, err };
             let outcome = (command.run)(&mut call);
+            for warning in &call.api.warnings {
+                writeln!(call.err, "Warning: {}", term::plain(warning))?;
+            }
             // The commands about members and their disks name the missing ones in their own output.
             if !call.api.silent.is_empty() && !["cluster", "durable"].contains(first) {
                 let nodes: Vec<String> = call.api.silent.into_iter().collect();

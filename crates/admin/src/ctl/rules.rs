@@ -67,22 +67,22 @@ fn show(call: &mut Call<'_>, collection: &str, line: fn(&Value) -> String) -> Ou
 fn create_rule(call: &mut Call<'_>) -> Outcome {
     let body = parse(&call.args, &[SQL, ACTIONS], &[ID, ENABLED, ON_FAILURE, DESCRIPTION])?;
     let rule = call.api.send(Method::POST, "/api/v4/rules", Some(body)).map_err(refused(INVALID))?;
-    print_saved(call, &rule, "created")
+    print_saved(call, "Rule", &rule, "created")
 }
 
 fn update_rule(call: &mut Call<'_>) -> Outcome {
     let body = parse(&call.args, &[ID], &[SQL, ACTIONS, ENABLED, ON_FAILURE, DESCRIPTION])?;
     let path = path("rules", body["id"].as_str().unwrap_or_default());
     let rule = call.api.send(Method::PUT, &path, Some(body)).map_err(refused(INVALID))?;
-    print_saved(call, &rule, "updated")
+    print_saved(call, "Rule", &rule, "updated")
 }
 
 /// Scripts read the id from standard output, so the warnings go to standard error.
-fn print_saved(call: &mut Call<'_>, rule: &Value, verb: &str) -> Outcome {
+fn print_saved(call: &mut Call<'_>, kind: &str, saved: &Value, verb: &str) -> Outcome {
     if !call.json {
-        items(&rule["warnings"]).try_for_each(|warning| writeln!(call.err, "Warning: {}", text(warning)))?;
+        items(&saved["warnings"]).try_for_each(|warning| writeln!(call.err, "Warning: {}", text(warning)))?;
     }
-    call.print(rule, format!("Rule {} {verb}\n", text(&rule["id"])))
+    call.print(saved, format!("{kind} {} {verb}\n", text(&saved["id"])))
 }
 
 fn change_rule(call: &mut Call<'_>, method: Method, part: &str) -> Outcome {
@@ -105,7 +105,7 @@ fn create_resource(call: &mut Call<'_>) -> Outcome {
     let body = parse(&call.args, &[TYPE], &[ID, CONFIG, DESCRIPTION])?;
     let made: Value =
         call.api.send(Method::POST, "/api/v4/resources", Some(body)).map_err(refused(INVALID))?;
-    call.print(&made, format!("Resource {} created\n", text(&made["id"])))
+    print_saved(call, "Resource", &made, "created")
 }
 
 fn test_resource(call: &mut Call<'_>) -> Outcome {

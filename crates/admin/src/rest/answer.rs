@@ -77,6 +77,15 @@ impl Answer {
         Ok(Answer::Done)
     }
 
+    /// [`Answer::ok`], with `warnings` beside its data if there are any.
+    pub fn ok_with_warnings(warnings: &[String]) -> Result<Answer> {
+        if warnings.is_empty() {
+            return Answer::ok();
+        }
+        let answer = serde_json::json!({"code": 0, "data": {"result": "ok"}, "warnings": warnings});
+        Ok(Answer::Json(answer.to_string().into_bytes()))
+    }
+
     /// [`Answer::ok`] if the change was made, and otherwise the refusal.
     pub fn ok_if(is_done: bool, refusal: Refusal) -> Result<Answer> {
         if is_done { Answer::ok() } else { Err(refusal) }

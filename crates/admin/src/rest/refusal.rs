@@ -68,6 +68,11 @@ impl Refusal {
         self
     }
 
+    /// Adds `warnings`, if there are any. They may explain the refusal.
+    pub fn with_warnings(self, warnings: &[String]) -> Refusal {
+        if warnings.is_empty() { self } else { self.with("warnings", warnings) }
+    }
+
     fn body(&self, mut json: Value) -> Vec<u8> {
         self.details.iter().for_each(|(name, value)| json[name] = value.clone());
         json.to_string().into_bytes()

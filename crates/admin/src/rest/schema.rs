@@ -86,6 +86,24 @@ impl<T: JsonSchema> Reply for OrDone<T> {
     }
 }
 
+/// An answer that may have `warnings` beside its data.
+pub struct Warned<T>(PhantomData<T>);
+
+impl<T: Reply> Reply for Warned<T> {
+    fn content(schemas: &mut SchemaGenerator) -> Value {
+        let mut content = T::content(schemas);
+        let properties = &mut content["application/json"]["schema"]["anyOf"][0]["properties"];
+        properties["warnings"] = json!(schemas.subschema_for::<Vec<String>>());
+        let done =
+            json!({"type": "object", "properties": {"result": {"type": "string"}}, "required": ["result"]});
+        properties["data"] = match properties["data"].take() {
+            Value::Null => done,
+            data => json!({"anyOf": [data, done]}),
+        };
+        content
+    }
+}
+
 /// JSON, or plain text if the request asks for it.
 pub struct OrText<T>(PhantomData<T>);
 

@@ -3,8 +3,29 @@
 
 use integration::definition::{Action, Resource, Rule};
 use integration::form::Params;
+use integration::{former, warnings};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+
+/// The fields of requests, and those of answers, which a client may send back.
+const OF_RULE: &[&str] = &[
+    "id",
+    "rawsql",
+    "actions",
+    "enabled",
+    "on_action_failed",
+    "description",
+    "test",
+    "ctx",
+    "for",
+    "created_at",
+    "metrics",
+    "warnings",
+];
+const OF_ACTION: &[&str] = &["id", "name", "params", "args", "fallbacks", "metrics"];
+const OF_RESOURCE: &[&str] =
+    &["id", "type", "config", "description", "test", "created_at", "status", "warnings"];
+const UNKNOWN_MAX: usize = 10;
 
 /// An object. A field with `null` counts as missing.
 pub struct Fields<'a>(&'a Map<String, Value>);
@@ -30,12 +51,34 @@ impl<'a> Fields<'a> {
 
     /// Returns the resource with the changes of these fields. Its id stays.
     pub fn resource(&self, resource: Resource) -> Result<Resource, String> {
-        Ok(Resource {
+        Ok(former::upgrade_resource(Resource {
             type_name: self.text("type")?.unwrap_or(resource.type_name),
             config: self.params("config")?.unwrap_or(resource.config),
             description: self.text("description")?.unwrap_or(resource.description),
             ..resource
-        })
+        }))
+    }
+
+    /// Returns a warning for each field that a rule or one of its actions does not have.
+    pub fn unknown_in_rule(&self) -> Vec<String> {
+        let (mut found, mut lists) = (self.unknown(OF_RULE), Vec::from_iter(self.value("actions")));
+        while let Some(list) = lists.pop() {
+            for action in list.as_array().into_iter().flatten().filter_map(Value::as_object) {
+                found.extend(Fields(action).unknown(OF_ACTION).iter().map(|text| format!("actions: {text}")));
+                lists.extend(action.get("fallbacks"));
+            }
+        }
+        found.truncate(UNKNOWN_MAX);
+        found
+    }
+
+    pub fn unknown_in_resource(&self) -> Vec<String> {
+        self.unknown(OF_RESOURCE)
+    }
+
+    fn unknown(&self, known: &[&str]) -> Vec<String> {
+        let names = self.0.keys().filter(|name| !known.contains(&name.as_str()));
+        names.take(UNKNOWN_MAX).map(|name| warnings::unknown(name, known)).collect()
     }
 
     pub fn require(&self, names: &[&str]) -> Result<(), String> {

@@ -10,7 +10,8 @@ use integration::catalog;
 use integration::definition::{Resource, Rule, visit};
 use integration::engine::{check_resource, check_rule};
 use integration::environment::Environment;
-use integration::form::Kind;
+use integration::form::{Kind, Params};
+use integration::warnings;
 use node::Node;
 use platform::Clock;
 use serde_json::{Value, json};
@@ -53,12 +54,16 @@ impl RuleImport {
     pub fn convert(mut self, data: &mut Data) {
         let RuleRows { rules, resources } = std::mem::take(&mut data.rule_rows);
         for row in &resources {
-            add(data, "resources", row, self.resource(row), &mut self.known.resources);
+            let resource = self.resource(row);
+            if let Ok(Resource { id, type_name, config, .. }) = &resource {
+                note_idle(data, "resources", id, type_name, config);
+            }
+            add(data, "resources", row, resource, &mut self.known.resources);
         }
         for row in &rules {
             let rule = self.rule(row);
-            for name in rule.iter().flat_map(ignored_params) {
-                data.others.entry("parameters of rules".to_owned()).or_default().insert(name);
+            if let Ok(rule) = &rule {
+                rule.all_actions().for_each(|it| note_idle(data, "rules", &rule.id, &it.name, &it.params));
             }
             add(data, "rules", row, rule, &mut self.known.rules);
         }
@@ -100,16 +105,11 @@ impl RuleImport {
     }
 }
 
-/// Names the parameters of EMQX Enterprise that would change the messages of a rule, and have no effect here.
-fn ignored_params(rule: &Rule) -> impl Iterator<Item = String> {
-    let has_content = |value: &Value| ![json!(null), json!(""), json!([]), json!({})].contains(value);
-    let is_set = move |name: &&str| {
-        rule.all_actions().any(|action| action.params.0.get(*name).is_some_and(has_content))
-    };
-    ["mqtt_properties_template", "user_properties_template"]
-        .into_iter()
-        .filter(is_set)
-        .map(|name| format!("{} ({name})", rule.id))
+/// Names the parameters of an action or a resource that have no effect here.
+fn note_idle(data: &mut Data, kind: &str, id: &str, type_name: &str, params: &Params) {
+    for name in warnings::idle_names(type_name, params) {
+        data.others.entry(format!("parameters of {kind}")).or_default().insert(format!("{id} ({name})"));
+    }
 }
 
 fn add<T: Definition>(

@@ -67,6 +67,7 @@ export const causes = {
   "the name has no address": "该域名没有地址",
   "no connection in {n} s": "{n} 秒内未能连接",
   "no answer in {n} s": "{n} 秒内无响应",
+  "commits wait for a synchronous standby": "提交正在等待同步备库",
   "no answer in time": "响应超时",
   "the connection is lost": "连接已中断",
   "the connection was closed by this node": "本节点关闭了连接",
@@ -137,10 +138,12 @@ export const causes = {
   "RabbitMQ blocks publishers, as it is short of memory or disk space": "RabbitMQ 内存或磁盘不足，已阻塞发布者",
   "RabbitMQ at {address}: {+why}": "RabbitMQ（{address}）：{+why}",
   "the Kafka client did not start": "Kafka 客户端未能启动",
+  "the Kafka producer starts anew after a failed request, which a quota may have delayed: {+why}":
+    "请求失败（可能因配额而延迟），Kafka 生产者重新启动：{+why}",
   "the Kafka producer starts anew: {+why}": "Kafka 生产者重新启动：{+why}",
   "no Kafka broker answers": "没有 Kafka broker 响应",
-  "Kafka gave no confirmation in time: a broker may hang, or a partition may lack its leader or replicas":
-    "Kafka 未及时确认：broker 可能卡住，或分区缺少 leader 或副本",
+  "Kafka gave no confirmation in time: a broker may hang, a quota may throttle this client, or a partition may lack its leader or replicas":
+    "Kafka 未及时确认：broker 可能卡住，配额可能限制了本客户端，或分区缺少 leader 或副本",
   "server_name_indication can only be auto or disable: each broker has its own name":
     "server_name_indication 只能为 auto 或 disable：每个 broker 都有自己的名称",
   "the first offsets of the group {group} are not committed: {+why}": "消费组 {group} 的初始偏移量未提交：{+why}",
@@ -385,4 +388,26 @@ export const causes = {
   "no listener uses {name}": "没有监听器使用 {name}",
   "{id} listener on {address}: {+why}": "监听器 {id}（{address}）：{+why}",
   "the node does not answer": "节点无响应",
+
+  // Warnings about the parameters of actions and resources.
+  "action {number} ({kind})": "动作 {number}（{kind}）",
+  "`{name}` is unknown, and has no effect": "`{name}` 是未知名称，不起作用",
+  "`{name}` is unknown, and has no effect; did you mean `{other}`?": "`{name}` 是未知名称，不起作用；是否应为 `{other}`？",
+  "`{name}` has no effect here; it is a parameter of the resource": "`{name}` 在此处不起作用；它是资源的参数",
+  "`{name}` has no effect here; it is a parameter of the action": "`{name}` 在此处不起作用；它是动作的参数",
+  "`{name}` has no effect in FlockMQ": "`{name}` 在 FlockMQ 中不起作用",
+  "`{name}` has no effect with `{other}`": "使用 `{other}` 时，`{name}` 不起作用",
+  "`{name}` has no effect, because the action has another value": "`{name}` 不起作用，因为动作设置了其他值",
+  "`{name}` is not valid, and has no effect": "`{name}` 无效，不起作用",
+  "`{name}` has no unit, so it is {n} milliseconds": "`{name}` 没有单位，因此为 {n} 毫秒",
+  "`{name}` is no template, so its placeholder stays as it is": "`{name}` 不是模板，其中的占位符将保持原样",
+  "`{name}` has an index, which a placeholder cannot have": "`{name}` 带有下标，而占位符不支持下标",
+  "`{name}` is not selected by the statement, so it is always missing": "语句未选择 `{name}`，因此它始终缺失",
+  "`{name}` is not selected by the statement, so it is always missing; did you mean `{other}`?":
+    "语句未选择 `{name}`，因此它始终缺失；是否应为 `{other}`？",
+  "`{name}` is no part of a Kafka record, so it is always missing": "Kafka 记录中没有 `{name}`，因此它始终缺失",
+  "`{name}` is no part of a Kafka record, so it is always missing; did you mean `{other}`?":
+    "Kafka 记录中没有 `{name}`，因此它始终缺失；是否应为 `{other}`？",
+  "`{name}` stands in quotes in a text that is not JSON, so its value is not escaped":
+    "`{name}` 位于非 JSON 文本的引号内，因此其值不会被转义",
 };

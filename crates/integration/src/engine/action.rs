@@ -16,6 +16,7 @@ use crate::definition::{Action, Resource};
 use crate::delivery::{Queue, Record};
 use crate::environment::Environment;
 use crate::form::Params;
+use crate::former;
 use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
@@ -43,7 +44,8 @@ impl Effect {
         environment: &Environment,
     ) -> Result<(Effect, Params), String> {
         let kind = catalog::action_type(&action.name)?;
-        let params = action.params.complete(catalog::fields_of(kind))?;
+        let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
+        let params = former::apply(kind, &action.params, &config).0.complete(catalog::fields_of(kind))?;
         let effect = match kind.behaviour {
             Behaviour::Republish => Effect::Republish(Box::new(Republish::compile(&params)?)),
             Behaviour::Inspect => Effect::Inspect,
@@ -51,7 +53,7 @@ impl Effect {
             Behaviour::Send(compile) => {
                 let resource = resource
                     .ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
-                let config = resource.config.complete(catalog::resource_type(&resource.type_name)?.fields)?;
+                let config = config.complete(catalog::resource_type(&resource.type_name)?.fields)?;
                 if !kind.resource_types.contains(&&*resource.type_name) {
                     return Err(format!(
                         "{} is a {}, not a {}",

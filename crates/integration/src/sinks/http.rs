@@ -6,6 +6,7 @@
 mod action;
 mod completing;
 mod depth;
+pub(crate) mod former;
 mod request;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fault::Budget;
-use crate::{Escape, Template, json};
+use crate::{Escape, Statement, Template, json};
 
 const RESULT: &str = r#"{"payload": "{\"t\": 1.5}", "topic": "a/b c", "n": 7, "f": 18.3, "codes": [72, 80], "empty": [], "o": {"a": 18.3, "b": null},
     "quote": "\",\"x\":\"", "comma": "1,2", "line": "a\r\nb: c", "up": "../x?y=1#", "dot": ".", "sys": "$SYS", "again": "${n}", "名": "Length"}"#;
@@ -48,6 +48,70 @@ fn a_json_body_keeps_its_structure() {
         [${comma}000] => !does not fit into a number
     "#,
     );
+}
+
+#[test]
+fn a_body_of_several_json_values_keeps_its_lines() {
+    let result = Value::object([
+        ("note", "5\" pipe\nleaks".into()),
+        ("pretty", "{\r\n\"a\": 1}\n".into()),
+        ("n", 7_i64.into()),
+    ]);
+    for (template, expected) in [
+        (
+            "{\"index\": {}}\n{\"note\": \"${note}\"}\n",
+            "{\"index\": {}}\n{\"note\": \"5\\\" pipe\\nleaks\"}\n",
+        ),
+        ("{}\r\n\r\n{\"p\": ${pretty}, \"t\": ${n}000}", "{}\r\n\r\n{\"p\": {  \"a\": 1} , \"t\": 7000}"),
+        ("{}\n${pretty}\n", "{}\n{  \"a\": 1} \n"),
+        ("{}\n${note}", "{}\n\"5\\\" pipe\\nleaks\""),
+        ("[${pretty}]\n", "[{  \"a\": 1} ]\n"),
+        ("{\"}\": 1} {\n\"a\": ${note}}", "{\"}\": 1} {\n\"a\": \"5\\\" pipe\\nleaks\"}"),
+        ("{\n\"p\": ${pretty}}", "{\n\"p\": {\r\n\"a\": 1}\n}"),
+        ("[${n}]\n${note}\n", "[7]\n5\" pipe\nleaks\n"),
+        ("${note}\n", "5\" pipe\nleaks\n"),
+    ] {
+        let mut out = Vec::new();
+        Template::new(template, Escape::Body).unwrap().render(&result, &mut out).unwrap();
+        assert_eq!(String::from_utf8_lossy(&out), expected, "{template}");
+    }
+    let number = Template::new("{}\n{\"t\": ${note}000}", Escape::Body).unwrap();
+    assert!(number.render(&result, &mut Vec::new()).is_err());
+}
+
+#[test]
+fn a_plain_body_names_its_placeholder_in_quotes() {
+    for (body, expected) in [
+        (r#"m,t=${a} note="${b}""#, Some("b")),
+        ("INSERT INTO t VALUES ('x', ${a}, 'dev-${b}')", Some("b")),
+        (r#"{"a": "\"${a}",}"#, Some("a")),
+        (r#"{"a": "${a}"}"#, None),
+        ("it's ${a}, isn't it", None),
+        (r#""x" ${a} "y\\" ${b} 5""#, None),
+    ] {
+        assert_eq!(Template::unescaped_in_quotes(body), expected, "{body}");
+    }
+}
+
+#[test]
+fn a_statement_knows_which_placeholders_can_have_a_value() {
+    for (sql, covered, missing) in [
+        ("SELECT * FROM t", "topic payload.a.b metadata.rule_id", "reason item"),
+        (r#"SELECT * FROM t, "$events/client_disconnected""#, "topic reason", "keepalive"),
+        (
+            "SELECT payload.a, payload.b AS c.d, 1 + 1, 'e' FROM t",
+            "payload payload.a.x c c.d _v_3 e",
+            "a payload.b c.e topic",
+        ),
+        ("SELECT payload.list[1].a FROM t", "payload.list", "payload.a"),
+        ("FOREACH payload.list FROM t", "item.a clientid", "list"),
+        ("FOREACH qos AS q, payload.list AS e DO *, 1 AS n FROM t", "q e n topic", "item"),
+        ("FOREACH payload.list AS e DO e.a AS a FROM t", "a", "e topic"),
+    ] {
+        let statement = Statement::compile(sql).unwrap();
+        covered.split(' ').for_each(|name| assert!(statement.selection().covers(name), "{sql}: {name}"));
+        missing.split(' ').for_each(|name| assert!(!statement.selection().covers(name), "{sql}: {name}"));
+    }
 }
 
 #[test]

@@ -12,24 +12,28 @@ use crate::rest::{Answer, Code, Refusal, Request, Result};
 use crate::state::Admin;
 
 /// `ctx` and the result stay JSON text, because integers may have more than 64 bits.
-pub(super) async fn run(admin: &Admin, sql: String, request: Request) -> Result<Answer> {
+pub(super) async fn run(
+    admin: &Admin,
+    sql: String,
+    request: Request,
+    warnings: Vec<String>,
+) -> Result<Answer> {
     let engine = admin.integration.engine.clone();
     let test = move || {
         let (statement, ctx) = (Statement::compile(&sql).map_err(syntax_error)?, request.raw_field("ctx"));
-        let warnings = json!(statement.warnings());
         let refusal = match engine.test_sql(&statement, ctx.as_ref().map_or("{}", |ctx| ctx.get())) {
             Ok(Some(data)) => {
-                let warnings = if statement.warnings().is_empty() {
+                let warnings = if warnings.is_empty() {
                     String::new()
                 } else {
-                    format!(r#","warnings":{warnings}"#)
+                    format!(r#","warnings":{}"#, json!(warnings))
                 };
                 return Ok(Answer::Json(format!(r#"{{"code":0,"data":{data}{warnings}}}"#).into_bytes()));
             }
             Ok(None) => Refusal::new(Code::NotFound, "no_match", "SQL Not Match"),
             Err(fault) => Refusal::bad_arguments(fault),
         };
-        Err(if statement.warnings().is_empty() { refusal } else { refusal.with("warnings", warnings) })
+        Err(refusal.with_warnings(&warnings))
     };
     blocking(test).await?
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use integration::definition::{Action, OnActionFailed, Rule};
+use integration::definition::{Action, OnActionFailed, Resource, Rule};
 use integration::engine::{ActionMetrics, PLUGIN, RuleMetrics, RuleStatus};
 use integration::form::Params;
 use rules::Statement;
@@ -28,7 +28,7 @@ pub(super) struct RuleView {
     created_at: u64,
     metrics: Vec<OfNode<RuleMetrics>>,
     /// Probable mistakes.
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -41,14 +41,20 @@ struct ActionView {
 }
 
 impl RuleView {
-    /// `by_node` has the name of each node, and its rules by id.
-    pub fn new(admin: &Admin, rule: Rule, by_node: &[(String, BTreeMap<String, RuleStatus>)]) -> RuleView {
+    /// `by_node` has the name of each node, and its rules by id. `resources` are those that the rule uses.
+    pub fn new(
+        admin: &Admin,
+        rule: Rule,
+        resources: &[Resource],
+        by_node: &[(String, BTreeMap<String, RuleStatus>)],
+    ) -> RuleView {
+        let statement = admin.integration.engine.statement(&rule.id);
+        let mut warnings =
+            statement.as_deref().map(|it| warnings_of(it, &rule.actions, resources)).unwrap_or_default();
         let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
             secrets::hide_in_rule(rule);
         let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
-        let statement = admin.integration.engine.statement(&id);
         let topics = statement.as_deref().map(Statement::topics).unwrap_or_default().to_vec();
-        let mut warnings = statement.as_deref().map(Statement::warnings).unwrap_or_default().to_vec();
         if !admin.node.settings().modules.plugins.is_on(PLUGIN) {
             warnings.push(format!("no rule runs on {}, because the plugin {PLUGIN} is off", admin.node.name));
         }
@@ -67,6 +73,11 @@ impl RuleView {
             warnings,
         }
     }
+}
+
+/// The warnings about a statement, and about the actions that get its results.
+pub(super) fn warnings_of(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
+    [statement.warnings(), &integration::warnings::of_actions(statement, actions, resources)].concat()
 }
 
 fn action_views(actions: Vec<Action>, statuses: &[(&String, &RuleStatus)]) -> Vec<ActionView> {

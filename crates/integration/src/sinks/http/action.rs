@@ -130,7 +130,7 @@ pub(super) fn templates(params: &Params) -> Result<Templates, String> {
 }
 
 /// As in 4.4, only the first `_` becomes a `-`.
-fn normal_name(name: &str) -> String {
+pub(super) fn normal_name(name: &str) -> String {
     name.replacen('_', "-", 1).to_ascii_lowercase()
 }
 

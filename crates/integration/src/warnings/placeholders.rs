@@ -1,0 +1,95 @@
+//! Warnings about placeholders that never have a value, or whose value is not escaped.
+
+use rules::{Selection, Template};
+use serde_json::Value;
+
+use super::WARNINGS_MAX;
+use super::names::{nearest, short};
+use crate::form::{Field, Kind, Params};
+use crate::sinks::sql;
+
+/// The columns that the templates of a source have.
+const SOURCE_COLUMNS: [&str; 7] = ["key", "value", "headers", "topic", "partition", "offset", "ts"];
+
+pub(super) fn of_action(
+    action: &str,
+    fields: &[Field],
+    params: &Params,
+    selection: &Selection,
+) -> Vec<String> {
+    let mut found = Vec::new();
+    for Field { name, .. } in fields {
+        let text = params.text(name);
+        let templates = match (action, *name) {
+            (_, "$resource") => continue,
+            (_, "sql") => sql::templates_in(action, text),
+            // The other named keys come from the event if the rule does not select them.
+            ("data_to_kafka", "key") if text == "username" => vec!["${username}".to_owned()],
+            _ => params.0.get(*name).map(texts_in).unwrap_or_default(),
+        };
+        let bodies = match (action, *name) {
+            // A document is parsed before it is filled in.
+            ("data_to_mongo", _) => Vec::new(),
+            (_, "body" | "payload_tmpl") => vec![text],
+            (_, "cmd") => text.split_ascii_whitespace().filter(|word| word.contains('"')).collect(),
+            _ => Vec::new(),
+        };
+        let missing = missing(&templates, selection, "is not selected by the statement");
+        let all = missing.into_iter().chain(bodies.into_iter().filter_map(unescaped));
+        found.extend(all.map(|text| format!("{name}: {text}")));
+    }
+    found
+}
+
+pub(super) fn of_resource(fields: &[Field], config: &Params) -> Vec<String> {
+    let mut found = Vec::new();
+    for field in fields.iter().filter(|field| matches!(field.kind, Kind::Text | Kind::LongText)) {
+        let takes_node = matches!(field.name, "clientid" | "mountpoint");
+        if Template::names_in(config.text(field.name)).any(|name| name != "node" || !takes_node) {
+            found.push(format!("`{}` is no template, so its placeholder stays as it is", field.name));
+        }
+    }
+    for row in config.rows("topic_mapping") {
+        let templates = ["mqtt_topic", "payload_tmpl"].map(|name| row.text(name).to_owned());
+        let missing = missing(&templates, &Selection::new(SOURCE_COLUMNS), "is no part of a Kafka record");
+        let all = missing.into_iter().chain(unescaped(row.text("payload_tmpl")));
+        found.extend(all.map(|text| format!("topic_mapping: {text}")));
+    }
+    found
+}
+
+/// Returns all texts of a value, with the keys of its objects. The parser of JSON limits the depth.
+fn texts_in(value: &Value) -> Vec<String> {
+    match value {
+        Value::String(text) => vec![text.clone()],
+        Value::Array(items) => items.iter().flat_map(texts_in).collect(),
+        Value::Object(pairs) => pairs.keys().cloned().chain(pairs.values().flat_map(texts_in)).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn missing(templates: &[String], selection: &Selection, cause: &str) -> Vec<String> {
+    let known: Vec<_> = selection.paths().collect();
+    let warning = |name: &str| {
+        let shown = short(name);
+        if name.split('.').any(|key| key.contains('[') && key.ends_with(']')) {
+            return Some(format!("`${{{shown}}}` has an index, which a placeholder cannot have"));
+        }
+        if selection.covers(name) {
+            return None;
+        }
+        let hint = nearest(&shown, &known).map(|other| format!("; did you mean `${{{other}}}`?"));
+        Some(format!("`${{{shown}}}` {cause}, so it is always missing{}", hint.unwrap_or_default()))
+    };
+    templates
+        .iter()
+        .flat_map(|text| Template::names_in(text))
+        .filter_map(warning)
+        .take(WARNINGS_MAX)
+        .collect()
+}
+
+fn unescaped(body: &str) -> Option<String> {
+    let name = short(Template::unescaped_in_quotes(body)?);
+    Some(format!("`${{{name}}}` stands in quotes in a text that is not JSON, so its value is not escaped"))
+}
