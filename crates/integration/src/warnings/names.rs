@@ -24,7 +24,8 @@ pub fn unknown(name: &str, known: &[&str]) -> String {
 }
 
 pub(super) fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
-    let name = name.trim().trim_start_matches('.').to_lowercase();
+    let typed = name.trim().trim_start_matches('.');
+    let name = typed.to_lowercase();
     let known = || known.iter().copied();
     let synonym = || {
         let group = SYNONYMS.iter().find(|group| group.contains(&&*name))?;
@@ -34,9 +35,17 @@ pub(super) fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     known()
         .find(|word| word.eq_ignore_ascii_case(&name))
         .or_else(synonym)
-        .or_else(|| config::nearest_word(&name, known()))
+        .or_else(|| config::nearest_word(&name, known()).or_else(|| config::nearest_word(typed, known())))
+        // Two swapped letters are too many edits for a short word.
+        .or_else(|| known().find(|word| sorted(word) == sorted(&name)))
         .or_else(|| known().find(|word| word.rsplit('.').next() == name.rsplit('.').next()))
         .or_else(|| known().find(|word| has_part(word, &name) || has_part(&name, word)))
+}
+
+fn sorted(word: &str) -> Vec<u8> {
+    let mut bytes = word.as_bytes().to_vec();
+    bytes.sort_unstable();
+    bytes
 }
 
 /// Returns a name that fits into one line.

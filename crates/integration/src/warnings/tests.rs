@@ -112,6 +112,7 @@ fn parameters_of_resources_without_their_effect_are_named() {
     let of_4_x = json!({"headers": [], "method": "PUT", "content_type": "text/plain", "auto_reconnect": true, "x": ""});
     assert_eq!(of_resource(&resource("web_hook", of_4_x)), [""; 0]);
     for (name, given, expected) in [
+        ("web_hook", json!({"ulr": "secret"}), "did you mean `url`?"),
         ("web_hook", json!({"heders": {}}), "did you mean `headers`?"),
         ("web_hook", json!({"headers": {"a b": "secret"}}), "`headers.a b` is not valid"),
         ("web_hook", json!({"method": "secret"}), "`method` is not valid"),

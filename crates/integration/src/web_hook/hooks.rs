@@ -27,6 +27,15 @@ pub(super) struct Hooks([Vec<Option<String>>; HOOKS.len()]);
 struct Line {
     action: String,
     topic: Option<String>,
+    #[serde(flatten)]
+    others: serde_json::Map<String, serde_json::Value>,
+}
+
+impl Line {
+    /// With a mistyped `topic` the line posts the messages of all topics. EMQ X 4.4 accepts that too.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        self.others.keys().map(|name| crate::warnings::unknown(name, &["action", "topic"]))
+    }
 }
 
 impl Hooks {
@@ -46,6 +55,9 @@ impl Hooks {
             if line.topic.as_deref().is_some_and(|filter| !mqtt::topic::valid_subscription(filter)) {
                 return Err(format!("the topic of {key} is no topic filter"));
             }
+            line.warnings().for_each(|warning| {
+                tracing::warn!(key, warning, "a rule of the web hook has an unknown field")
+            });
             hooks.0[hook].push(line.topic);
         }
         Ok(hooks)
@@ -102,6 +114,14 @@ mod tests {
             [true, true, true, false, false]
         );
         assert_eq!(hooks.chosen().count(), 1);
+    }
+
+    #[test]
+    fn an_unknown_field_is_accepted_with_a_warning() {
+        let text = r#"{"action":"on_client_subscribe","topci":"a"}"#;
+        assert_eq!(parse(&[text]).unwrap().chosen().count(), 1);
+        let warnings: Vec<_> = serde_json::from_str::<Line>(text).unwrap().warnings().collect();
+        assert_eq!(warnings, ["`topci` is unknown, and has no effect; did you mean `topic`?"]);
     }
 
     #[test]
