@@ -45,7 +45,7 @@ POST resources {"id":"web","type":"web_hook","config":{"url":"http://WEB"}}
 POST resources/web
 PUT resources/web {"description":"refuses all"}
 POST rules {"id":"r","rawsql":"SELECT * FROM ruled","actions":[{"name":"data_to_webserver","params":{"$resource":"web"}},{"name":"do_nothing"}]}
-POST rules {"test":true,"rawsql":"SELECT qos FROM t","ctx":{"topic":"t"}}
+POST rules {"test":true,"rawsql":"SELECT qos FROM t","actions":[{"name":"inspect"}],"ctx":{"topic":"t"}}
 POST mqtt/publish {"topic":"ruled"}
 PUT nodes/SELF/plugins/emqx_lwm2m/load
 PUT nodes/SELF/plugins/emqx_bridge_mqtt/load
@@ -175,6 +175,7 @@ GET rules
 GET rules/r
 GET rules/r/dead_letters
 GET rule_events
+GET rule_functions
 GET actions
 GET actions/republish
 GET resources

@@ -3,6 +3,7 @@
 mod administration;
 mod buffers;
 mod changes;
+mod editing;
 mod order;
 mod parameters;
 pub mod receiver;

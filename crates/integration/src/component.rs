@@ -63,6 +63,12 @@ pub trait Encoder: Send + Sync {
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         resource
     }
+
+    /// The parts of a record that [`Sink::describe`] leaves out, as an object for the test of a rule. The caller hides the secrets in
+    /// its members `headers` and `query`.
+    fn details(&self, _data: &[u8]) -> serde_json::Value {
+        serde_json::Value::Null
+    }
 }
 
 /// The event behind a result.

@@ -95,6 +95,11 @@ impl Action {
         Some(all)
     }
 
+    /// True if its author has chosen the id. Generated ones, also those of 4.4, begin with the type and `_`.
+    pub fn has_own_name(&self) -> bool {
+        !self.id.is_empty() && !self.id.strip_prefix(&self.name).is_some_and(|rest| rest.starts_with('_'))
+    }
+
     /// The id of its resource.
     pub fn resource(&self) -> Option<&str> {
         Some(self.params.text("$resource")).filter(|id| !id.is_empty())

@@ -35,6 +35,7 @@ use node::{Buffers, Node};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
+pub use alarms::Subject;
 use alarms::{Alarms, SetAlarm};
 use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;
@@ -161,7 +162,11 @@ impl Delivery {
             for other in earlier {
                 other.ended().await;
             }
-            let alarms = || Alarms::new(&shared.name, set_alarm.clone());
+            let alarms = || {
+                let queue = shared.clone();
+                Alarms::new(&shared.name, set_alarm.clone())
+                    .about(move || queue.setup().options.subject.clone())
+            };
             let consumer = shared
                 .replicated
                 .log

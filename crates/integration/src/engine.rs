@@ -9,7 +9,9 @@ mod action;
 mod check;
 mod counters;
 mod host;
+mod naming;
 mod output;
+mod preview;
 mod republish;
 mod resource;
 mod rule;
@@ -36,12 +38,14 @@ use crate::environment::Environment;
 use crate::events::EventState;
 use crate::source::{Report, Sources};
 use host::{EventHost, Memories};
+use preview::Previewer;
 use resource::{CHECK_INTERVAL, RunningResource};
 use rule::{Builder, RunningRule};
 use rule_set::RuleSet;
 use runner::Runner;
 
 pub use check::{Invalid, check_change, check_resource, check_rule};
+pub use preview::{ActionPreview, Sent};
 pub use sample::sample;
 pub use status::{ActionMetrics, ResourceStatus, RuleMetrics, RuleStatus};
 
@@ -150,13 +154,21 @@ impl Engine {
         self.delivery.spawn(async move { sink.check().await }).await.map_err(|_| "the node stops")?
     }
 
-    /// Runs a statement on an example event with the columns of `ctx`, and returns its result as JSON. Running rules do not see the
-    /// values that it stores.
-    pub fn test_sql(&self, statement: &Statement, ctx: &str) -> Result<Option<String>, Fault> {
-        statement.test(
-            ctx,
-            &mut EventHost { node: &self.node.name, client_id: "", memories: &mut Memories::new() },
-        )
+    /// Runs the statement of a rule on an example event with the columns of `ctx`. Returns its result as JSON, and the records that
+    /// the actions would send. Nothing is sent, and running rules do not see the values that it stores.
+    pub fn test_rule(
+        &self,
+        statement: &Statement,
+        rule: &Rule,
+        ctx: &str,
+    ) -> Result<Option<(String, Vec<ActionPreview>)>, Fault> {
+        let resource = |id: &str| {
+            let running = self.running.lock();
+            running.resources.get(id).map(|it| (it.definition.clone(), it.health.sink.clone()))
+        };
+        let previewer = Previewer { environment: self.environment(), resource: &resource };
+        let mut host = EventHost { node: &self.node.name, client_id: "", memories: &mut Memories::new() };
+        statement.test_with(ctx, &mut host, |columns, results| previewer.rule(rule, columns, results))
     }
 
     pub fn statement(&self, rule_id: &str) -> Option<Arc<Statement>> {
@@ -259,6 +271,9 @@ impl Engine {
             let is_same = before.get(&id).is_some_and(|old| old.definition == new)
                 && !new.all_actions().filter_map(|action| action.resource()).any(|id| changed.contains(id));
             let same = if is_same { before.remove(&id) } else { None };
+            if let Some(old) = before.get(&id) {
+                old.note_changes(&new, changed);
+            }
             let rule = same.unwrap_or_else(|| Arc::new(builder.rule(new, before.get(&id).map(|old| &**old))));
             running.rules.insert(id, rule);
         }

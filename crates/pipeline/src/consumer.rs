@@ -21,6 +21,7 @@ use crate::format;
 use crate::machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 use crate::options::{Capacity, Options, SinkLimits};
 use crate::record::{Outcome, Record, Time};
+use crate::stats::OutcomeTimes;
 
 /// Interval of the polls while there is no buffer. A node without a Raft log answers them at once.
 const IDLE_MS: u64 = 100;
@@ -117,7 +118,7 @@ struct Finished {
 /// The consumer leaves its records to the next read from the head, on whichever node, and waits for its cancelled attempts.
 struct Rewind {
     /// The end of these attempts is no error of the sink, so this one is restored.
-    last_error: Option<String>,
+    last_error: (Option<String>, OutcomeTimes),
     /// The records with which the consumer goes on.
     next: Option<Reading>,
 }
@@ -367,7 +368,8 @@ impl Consumer {
 
     fn begin_rewind(&mut self, next: Option<Reading>, time: Time, out: &mut Vec<ConsumerEffect>) {
         let earlier = self.rewind.take().map(|rewind| rewind.last_error);
-        let last_error = earlier.unwrap_or_else(|| self.pipeline.stats.last_error.clone());
+        let stats = &self.pipeline.stats;
+        let last_error = earlier.unwrap_or_else(|| (stats.last_error.clone(), stats.times));
         (self.rewind, self.cursor, self.poll) = (Some(Rewind { last_error, next }), None, None);
         if self.attempts > 0 {
             out.push(ConsumerEffect::CancelAttempts);
@@ -377,7 +379,7 @@ impl Consumer {
 
     fn end_rewind(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
         let Some(Rewind { last_error, next }) = self.rewind.take_if(|_| self.attempts == 0) else { return };
-        self.pipeline.stats.last_error = last_error;
+        (self.pipeline.stats.last_error, self.pipeline.stats.times) = last_error;
         self.pipeline.take_waiting();
         self.marks.clear();
         if let Some(reading) = next {

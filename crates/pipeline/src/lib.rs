@@ -23,5 +23,5 @@ pub use dead_letters::DeadLetter;
 pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 pub use options::{Capacity, Options, Order, SinkLimits};
 pub use record::{Outcome, Record, Time, order_key};
-pub use stats::{DELAY_BOUNDS_MS, Stats};
+pub use stats::{DELAY_BOUNDS_MS, OutcomeTimes, Stats};
 pub use turns::{StampOf, Turns};

@@ -156,7 +156,7 @@ impl Pipeline {
         };
         let released = self.turns.release(traffic, time);
         if let Some((number, record)) = released.delivered {
-            self.stats.count_delivery(time.age(&record));
+            self.stats.count_delivery(time.age(&record), time.epoch);
             self.finish(number, &record, out);
         }
         for (number, record) in released.to_send {
@@ -318,7 +318,7 @@ impl Pipeline {
         match outcome {
             Outcome::Delivered => {
                 self.health.note_delivery(stream.failures);
-                self.stats.count_delivery(time.age(&record));
+                self.stats.count_delivery(time.age(&record), time.epoch);
                 self.finish(number, &record, out);
             }
             Outcome::Rejected(cause) => {
@@ -328,7 +328,7 @@ impl Pipeline {
             }
             Outcome::Retry(cause) | Outcome::Failed(cause) => {
                 self.stats.retried += 1;
-                self.stats.last_error = Some(cause);
+                self.stats.note_error(cause, time.epoch);
                 if stream.phase == Phase::InFlight {
                     self.health.note_failure(stream.failures, time.now);
                     stream.failures = stream.failures.saturating_add(1);
@@ -353,7 +353,7 @@ impl Pipeline {
 
     fn reject(&mut self, record: Record, cause: String, time: Time, out: &mut Effects) {
         self.stats.rejected += 1;
-        self.stats.last_error = Some(cause.clone());
+        self.stats.note_error(cause.clone(), time.epoch);
         if self.options.keeps_dead_letters {
             self.dead.add(record, cause, time.epoch, self.dead_bytes_max());
         } else {

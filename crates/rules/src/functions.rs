@@ -32,6 +32,11 @@ pub(crate) const GROUPS: [(&str, &[Function]); 9] = [
     ("Stored values", memory::FUNCTIONS),
 ];
 
+/// The names and parameters of all functions, such as `nth(n, array)`.
+pub fn signatures() -> impl Iterator<Item = &'static str> {
+    GROUPS.into_iter().flat_map(|(_, functions)| functions).map(|function| function.signature)
+}
+
 /// Finds a function by its name and its number of arguments.
 pub(crate) fn find(name: &str, arguments: usize) -> Result<&'static Function, Fault> {
     let similar =

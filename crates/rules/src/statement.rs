@@ -12,7 +12,7 @@ use crate::program::Program;
 use crate::run::run;
 use crate::selection::Selection;
 use crate::syntax::{self, SyntaxError};
-use crate::value::Value;
+use crate::value::{Object, Value};
 use crate::warnings::Warnings;
 
 const EVENTS: &str = "$events/";
@@ -68,6 +68,16 @@ impl Statement {
     ///
     /// Returns JSON, which is an array for `FOREACH`, or `None` if the topic does not match or `WHERE` is false.
     pub fn test(&self, ctx: &str, host: &mut dyn Host) -> Result<Option<String>, Fault> {
+        Ok(self.test_with(ctx, host, |_, _| ())?.map(|(json, ())| json))
+    }
+
+    /// As [`Statement::test`], and passes the columns of the event and the results to `inspect`.
+    pub fn test_with<T>(
+        &self,
+        ctx: &str,
+        host: &mut dyn Host,
+        inspect: impl FnOnce(&Object<'_>, &[Value<'_>]) -> T,
+    ) -> Result<Option<(String, T)>, Fault> {
         let ctx = json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.within("ctx"))?;
         let Value::Object(given) = &ctx else { return Err(ctx.is_not("an object").within("ctx")) };
         let topic = ctx.get("topic").and_then(Value::as_str).unwrap_or_default();
@@ -79,7 +89,9 @@ impl Statement {
         input.example = Some(&example.columns);
         let results = run(&self.program, &input, "test_rule", host)?;
         Ok(results.map(|results| {
-            if self.program.each.is_some() { Value::Array(results).to_json() } else { results[0].to_json() }
+            let found = inspect(&example.columns, &results);
+            let is_list = self.program.each.is_some();
+            (if is_list { Value::Array(results).to_json() } else { results[0].to_json() }, found)
         }))
     }
 }

@@ -105,6 +105,9 @@ fn points_keep_their_names_and_times_over_tls() {
     });
     data(&node, "POST resources", json!({"id": "db", "type": "backend_influxdb_http", "config": config}));
     wait_for("the health check", || resource_error(&node, "backend_influxdb_http", &config).is_none());
+    let mut refused = config.clone();
+    refused["password"] = "wrong".into();
+    super::refuses_login(&node, "backend_influxdb_http", &refused);
     for (name, value, error) in [
         ("password", json!("wrong"), "401"),
         ("database", json!("other"), "database not found"),

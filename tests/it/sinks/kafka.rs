@@ -265,6 +265,7 @@ fn tls_and_each_login_work_and_their_failures_are_named() {
         fails(with(&config, json!({"password": "shut sesame"})), "wrong login");
         works(&format!("login{mechanism}"), config);
     }
+    super::refuses_login(&node, "bridge_kafka", &with(&login, json!({"password": "shut sesame"})));
     fails(with(&login, json!({"cacertfile": ""})), "certificate verify failed");
     works("unverified", with(&login, json!({"cacertfile": "", "verify": false})));
 

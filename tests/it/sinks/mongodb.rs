@@ -82,6 +82,7 @@ fn the_example_stores_each_reading_once() {
     let error = |config: &Value| resource_error(&node, "backend_mongo_single", config).unwrap();
     config["password"] = "wrong".into();
     becomes(true.into(), || error(&config).contains("Authentication failed").into());
+    super::refuses_login(&node, "backend_mongo_single", &config);
     (config["cacertfile"]["file"], config["request_timeout"]) = (other.into(), "3s".into());
     becomes(true.into(), || error(&config).contains("certificate verify failed").into());
 }

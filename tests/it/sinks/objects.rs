@@ -118,6 +118,9 @@ fn the_example_for_s3_stores_each_reading() {
     let (url, authority) = (format!("https://localhost:{}", s3.port), node.root.join("ca.pem"));
     let config = json!({"url": url, "cacertfile": authority, "bucket": "iot", "access_key_id": "KEY_ID", "secret_access_key": "SECRET"});
     wait_for("the health check", || resource_error(&node, "backend_s3", &config).is_none());
+    let mut refused = config.clone();
+    refused["secret_access_key"] = "wrong".into();
+    super::refuses_login(&node, "backend_s3", &refused);
     for (name, value, error) in [
         ("secret_access_key", "wrong", "SignatureDoesNotMatch"),
         ("bucket", "other", "NoSuchBucket"),

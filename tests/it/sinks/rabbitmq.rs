@@ -180,6 +180,9 @@ fn logins_are_checked(node: &Node, server: &Server) {
     let good = json!({"server": format!("127.0.0.1:{},localhost:{}", free_port(), server.tls_port), "username": "", "password": "secret",
         "timeout": "30s", "ssl": true, "verify": true, "cacertfile": server.authority.file(), "certfile": own.cert(), "keyfile": own.key()});
     assert_eq!(resource_error(node, "bridge_rabbit", &good), None);
+    let mut refused = good.clone();
+    refused["username"] = "guest".into();
+    super::refuses_login(node, "bridge_rabbit", &refused);
     for (field, value, expected) in [
         ("username", "guest", "ACCESS_REFUSED"),
         ("virtual_host", "absent", "NOT_ALLOWED"),

@@ -140,6 +140,9 @@ fn a_resource_checks_certificate_login_and_database() {
     let good = json!({"server": format!("localhost:{port}"), "password": "secret", "database": 3, "request_timeout": "30s",
         "ssl": true, "verify": true, "cacertfile": ca, "certfile": cert, "keyfile": key});
     assert_eq!(resource_error(&node, "backend_redis_single", &good), None);
+    let mut refused = good.clone();
+    refused["password"] = "wrong".into();
+    super::refuses_login(&node, "backend_redis_single", &refused);
     for (field, value, expected) in [
         ("password", "no-secret", "WRONGPASS"),
         ("password", "", "NOAUTH"),

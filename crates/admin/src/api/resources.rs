@@ -120,6 +120,7 @@ async fn test(admin: &Admin, request: &Request, resource: &Resource, warnings: &
     };
     let message = if request.is_classic() { "Init resource failure!" } else { &cause };
     Err(Refusal::new(Code::Unreachable, "init_resource", message)
+        .with("fault", json!(integration::fault_kind::FaultKind::of(&cause)))
         .with("cause", cause)
         .with_warnings(warnings))
 }

@@ -20,6 +20,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/resource_types" resource_types, "Lists the types of resources with their parameters." -> Vec<ResourceForm>;
     GET "/api/v4/resource_types/{name}" resource_type, "Returns a type of resource." -> ResourceForm;
     GET "/api/v4/rule_events" events, "Lists the events that rules can select, with their columns." -> Vec<EventForm>;
+    GET "/api/v4/rule_functions" functions, "Lists the functions of rules with their parameters." -> Vec<String>;
 };
 
 #[derive(Serialize, JsonSchema)]
@@ -108,6 +109,10 @@ async fn events(_: &Admin, _: Request) -> Result<Answer> {
             sql_example: event.sql_example(),
         }
     }))
+}
+
+async fn functions(_: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&rules::signatures().collect::<Vec<_>>())
 }
 
 fn action_form(row: &ActionType) -> ActionForm {

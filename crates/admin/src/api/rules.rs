@@ -32,7 +32,7 @@ const RULES_IN_QUERY: usize = 100;
 const SAMPLE_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/rules" create, "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx." (RuleBody) -> OrTested<RuleView> where ["test"];
+    POST "/api/v4/rules" create, "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx, and shows what the actions would send." (RuleBody) -> OrTested<RuleView> where ["test"];
     GET "/api/v4/rules" list, "Lists the rules with their counters, the newest first." -> Listing<RuleView>
         where ["enabled", "for", "_like_id", "_like_for", "_like_description", "_match_for", "enable_paging"];
     GET "/api/v4/rules/{id}" show, "Returns a rule with its counters." -> RuleView;
@@ -61,7 +61,7 @@ query_table! {
 struct RuleBody {
     id: Option<String>,
     rawsql: Option<String>,
-    /// Each has `name`, `params`, and further actions as `fallbacks`.
+    /// Each has `name`, `params`, and further actions as `fallbacks`. A new one may have an `id`.
     actions: Option<Vec<Map<String, Value>>>,
     enabled: Option<bool>,
     on_action_failed: Option<OnActionFailed>,
@@ -74,8 +74,10 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let body = request.body()?;
     let fields = body_fields(&body)?;
     if is_test(&request, &fields)? {
-        let warnings = draft_warnings(admin, &fields).await?;
-        return trial::run(admin, sql(&fields)?, request, warnings).await;
+        let mut warnings = draft_warnings(admin, &fields).await?;
+        // Actions that cannot be read do not fail the test of the statement.
+        let draft = fields.rule(Rule::default()).map_err(|why| warnings.push(why)).unwrap_or_default();
+        return trial::run(admin, Rule { rawsql: sql(&fields)?, ..draft }, request, warnings).await;
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
     let tables = admin.rules.lock().await?;

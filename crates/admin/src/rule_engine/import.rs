@@ -135,11 +135,12 @@ fn add<T: Definition>(
     }
 }
 
-/// Names the actions of a rule. A given id counts only if the earlier rule has it for the same type, as the records in
-/// its buffer were made for that.
+/// Names the actions of a rule. An id of the earlier rule counts only for the same type, as the records in its buffer were
+/// made for that. A new id counts only for an action that inherits none, so that it drops no records.
 pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
-    let mut taken = BTreeSet::new();
+    let (mut taken, mut wanted) = (BTreeSet::new(), Vec::new());
     visit(&mut rule.actions, &mut |new| {
+        wanted.push((new.has_own_name() && is_word(&new.id)).then(|| new.id.clone()));
         let mut known = earlier.into_iter().flat_map(Rule::all_actions);
         let is_known = known.any(|old| (&old.id, &old.name) == (&new.id, &new.name));
         if !is_known || !taken.insert(new.id.clone()) {
@@ -147,15 +148,29 @@ pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
         }
     });
     rule.name_actions(earlier);
+    let mut used: BTreeSet<_> =
+        earlier.into_iter().flat_map(Rule::all_actions).map(|old| old.id.clone()).collect();
+    let mut wanted = wanted.into_iter();
+    visit(&mut rule.actions, &mut |new| {
+        if let Some(id) = wanted.next().flatten()
+            && !used.contains(&new.id)
+            && used.insert(id.clone())
+        {
+            new.id = id;
+        }
+    });
+}
+
+fn is_word(id: &str) -> bool {
+    (1..=64).contains(&id.len())
+        && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
 /// Replaces ids that are missing, repeated or no plain words. Nodes that import the same file choose the same ids.
 fn repair_action_ids(rule: &mut Rule) {
     let mut taken = BTreeSet::new();
     visit(&mut rule.actions, &mut |action| {
-        let is_word = (1..=64).contains(&action.id.len())
-            && action.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if !is_word || taken.contains(&action.id) {
+        if !is_word(&action.id) || taken.contains(&action.id) {
             action.id =
                 format!("{}_{:.16x}", action.name, Sha256::digest(format!("{} {}", taken.len(), rule.id)));
         }

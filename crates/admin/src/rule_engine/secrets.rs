@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use integration::catalog;
 use integration::definition::{Resource, Rule, visit};
+use integration::engine::ActionPreview;
 use integration::form::{Field, Kind, Params};
 use serde_json::Value;
 
@@ -36,6 +37,18 @@ pub fn hide_in_resource(mut resource: Resource) -> Resource {
 pub fn hide_in_rule(mut rule: Rule) -> Rule {
     visit(&mut rule.actions, &mut |action| hide(&mut action.params, &action_fields(&action.name)));
     rule
+}
+
+/// Hides the headers and parts of a query that have the names of secrets, in the records of a test.
+pub fn hide_in_previews(actions: &mut [ActionPreview]) {
+    for action in actions {
+        let mut found = Vec::new();
+        for (name, part) in action.sends.iter_mut().flat_map(|sent| &mut sent.details) {
+            collect(name.clone(), part, false, &mut found);
+        }
+        found.into_iter().for_each(|Secret { text, range, .. }| text.replace_range(range, MASK));
+        hide_in_previews(&mut action.fallbacks);
+    }
 }
 
 /// Replaces each mask by the stored secret.

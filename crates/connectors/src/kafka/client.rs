@@ -208,6 +208,7 @@ impl Client {
                 format!("the Kafka producer starts anew after a failed request, which a quota may have delayed: {why}")
             }
             (Some((_, why)), _) => format!("the Kafka producer starts anew: {why}"),
+            (None, Some(why)) if why.contains("SASL authentication error") => format!("Kafka refuses the login: {why}"),
             (None, Some(why)) => format!("Kafka cannot be reached: {why}"),
             (None, None) if *self.0.context().start.borrow() == Start::Waiting => "no Kafka broker answers".into(),
             (None, None) => "Kafka gave no confirmation in time: a broker may hang, a quota may throttle this client, or a partition may lack its leader or replicas".into(),

@@ -17,6 +17,8 @@ use crate::sql::Account;
 /// Capabilities: long passwords, a database, the protocol since 4.1 with its logins, transactions, several results (which
 /// procedures have) of plain and of prepared statements, named login methods.
 const CAPABILITIES: u32 = 0x1 | 0x8 | 0x200 | 0x2000 | 0x8000 | 0x2_0000 | 0x4_0000 | 0x8_0000;
+/// The errors of a refused, locked or expired account. Their messages may be in any language.
+const OF_LOGIN: [u16; 7] = [1044, 1045, 1698, 1862, 3118, 3955, 4151];
 const TLS: u32 = 0x800;
 const PACKET_BYTES_MAX: u32 = 1 << 24;
 /// `utf8mb4_general_ci`.
@@ -103,8 +105,12 @@ pub(super) async fn finish(
 ) -> Result<(), String> {
     loop {
         let (number, packet) = read_packet(stream).await?.ok_or(OTHER_PROTOCOL)?;
-        if let Some((_, why)) = error(&packet) {
-            return Err(why);
+        match error(&packet) {
+            Some((code, why)) if OF_LOGIN.contains(&code) => {
+                return Err(format!("the server refuses the login: {why}"));
+            }
+            Some((_, why)) => return Err(why),
+            None => {}
         }
         let answer = match packet.as_slice() {
             [0, ..] => return Ok(()),

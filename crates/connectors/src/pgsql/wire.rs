@@ -120,6 +120,12 @@ impl Trouble {
     }
 
     pub fn into_reason(self) -> String {
+        // The message may be in any language, so the class of the code tells a refused account.
+        if let Trouble::Server { code, message } = &self
+            && code.starts_with("28")
+        {
+            return format!("the server refuses the login: {message}");
+        }
         let (Trouble::Server { message: why, .. } | Trouble::Broken(why) | Trouble::Useless(why)) = self;
         why
     }

@@ -8,7 +8,7 @@ import { ask, note } from "./dialog.js";
 
 /**
  * @template Row
- * @typedef {{ label: string, text?: string, fields?: import("./dialog.js").Field[],
+ * @typedef {{ label: string, text?: string | ((rows: Row[]) => string), fields?: import("./dialog.js").Field[],
  *   run: (row: Row, values: Record<string, string>) => Promise<unknown> }} BulkAction `run` changes one row.
  */
 
@@ -72,7 +72,7 @@ function askBulk({ label, text, fields, run }, rows, { nameOf, onChanged, onDone
   const left = new Set(rows);
   ask({
     title: t("{action}: {n} selected", { action: label, n: number(rows.length) }),
-    text: html`<ul class="names code" tabindex="0">${rows.map((row) => html`<li>${nameOf(row)}</li>`)}</ul>${text && html`<p>${text}</p>`}`,
+    text: html`<ul class="names code" tabindex="0">${rows.map((row) => html`<li>${nameOf(row)}</li>`)}</ul>${text && html`<p>${typeof text === "string" ? text : text(rows)}</p>`}`,
     fields,
     yes: label,
     isDanger: true,

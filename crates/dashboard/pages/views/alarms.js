@@ -13,7 +13,7 @@ import { Table } from "../parts/table.js";
 import { translated } from "../reported.js";
 import { href, useRoute } from "../route.js";
 import { t } from "../words.js";
-import { alarmsOf, groupsOf, kindOf, messageOf } from "./alarms/kinds.js";
+import { alarmsOf, groupsOf, idOfKind, kindOf, messageOf } from "./alarms/kinds.js";
 
 /**
  * @typedef {import("./alarms/kinds.js").Alarm} Alarm
@@ -48,7 +48,7 @@ function Active({ groups, silent, reload }) {
   if (groups.length === 0 && silent.length > 0)
     return html`<p class="health warn" role="status">${t("Nothing on the nodes that have answered.")}</p>`;
   if (groups.length === 0) return html`<p class="health good" role="status">${t("No alarm is active.")}</p>`;
-  return groups.map((group) => html`<${OneKind} key=${group.kind.name} group=${group} reload=${reload} />`);
+  return groups.map((group) => html`<${OneKind} key=${idOfKind(group.kind)} group=${group} reload=${reload} />`);
 }
 
 /** @param {{ group: Group, reload: () => void }} props */
@@ -83,9 +83,14 @@ function detailsOf({ name, details }) {
     if (Array.isArray(value)) return value.map(textOf).join(", ");
     return value && typeof value === "object" ? Object.values(value).map(textOf).join(": ") : String(value);
   };
-  const metrics = Object.entries(details ?? {}).map(
+  const { rule, fault: _, ...rest } = details ?? {};
+  // The message names the action, and the name of its buffer may be a generated one.
+  if (rule) delete rest.buffer;
+  const metrics = Object.entries(rest).map(
     ([key, value]) => `${key} ${["reason", "error", "cause"].includes(key) ? translated(textOf(value)) : textOf(value)}`,
   );
+  if (rule)
+    return [html`<a href=${href(["rules", "list", rule])}>${t("Show the rule")}</a>`, ...metrics.map((text) => ` · ${text}`)];
   return [name.split("/").slice(1).join("/"), ...metrics].filter(Boolean).join(" · ");
 }
 
@@ -111,7 +116,7 @@ function Past({ of, node, reload }) {
   const columns = [
     {
       title: t("Alarm"),
-      cell: (one) => html`<b>${kindOf(one.name).title}</b><br /><small>${one.name}</small>`,
+      cell: (one) => html`<b>${kindOf(one).title}</b><br /><small>${one.name}</small>`,
       by: (one) => one.name,
     },
     { title: t("Description"), cell: messageOf },

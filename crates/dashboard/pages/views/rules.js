@@ -1,6 +1,6 @@
 /** Rules: what they select, and where their results go. */
 
-import { may, request, segment } from "../api.js";
+import { may } from "../api.js";
 import { html } from "../html.js";
 import { numberColumn } from "../parts/columns.js";
 import { anyOf, Filters } from "../parts/filters.js";
@@ -12,10 +12,11 @@ import { href, setQuery, useRoute } from "../route.js";
 import { t } from "../words.js";
 import { BufferPage, Buffers } from "./rules/buffers.js";
 import { actionTotal, titleOf, total, useCatalog } from "./rules/data.js";
+import { UnsavedRules } from "./rules/drafts.js";
 import { RuleEditor } from "./rules/editor.js";
 import { Flow, RuleState, ruleLink } from "./rules/flow.js";
 import { editResource, Resources } from "./rules/resources.js";
-import { RulePage, Switch, setEnabled } from "./rules/rule.js";
+import { deleteRule, offWarning, RulePage, Switch, setEnabled } from "./rules/rule.js";
 
 /** @import { Catalog, Rule } from "./rules/data.js" */
 
@@ -41,6 +42,7 @@ export function Rules({ parts: [tab = "list", id] }) {
   return html`
     <${Page} title=${t("Rules")} actions=${may("administrator") && add}>
       <${Tabs} tabs=${tabs} current=${current} href=${(/** @type {string} */ name) => href(["rules", name])} />
+      <${UnsavedRules} />
       <${Content} key=${current} isFlow=${current === "flow"} catalog=${catalog} />
     <//>
   `;
@@ -90,11 +92,11 @@ function RuleList({ isFlow, catalog }) {
     onDone: found.reload,
     actions: [
       { label: t("Switch on"), run: (rule) => setEnabled(rule.id, true) },
-      { label: t("Switch off"), run: (rule) => setEnabled(rule.id, false) },
+      { label: t("Switch off"), text: offWarning, run: (rule) => setEnabled(rule.id, false) },
       {
         label: t("Delete"),
         text: t("Their backlogs and dead letters are deleted too."),
-        run: (rule) => request("DELETE", `rules/${segment(rule.id)}`),
+        run: (rule) => deleteRule(rule.id),
       },
     ],
   };

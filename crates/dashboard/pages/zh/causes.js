@@ -75,6 +75,8 @@ export const causes = {
   "the connection has ended: {+why}": "连接已结束：{+why}",
   "{+server} does not answer: {+why}": "{+server} 无响应：{+why}",
   "the server has closed the connection": "服务器关闭了连接",
+  "the server refuses the login: {why}": "服务器拒绝登录：{why}",
+  "Kafka refuses the login: {why}": "Kafka 拒绝登录：{why}",
   "the server does not support TLS": "服务器不支持 TLS",
   "the server does not speak the protocol of {name}": "服务器使用的不是 {name} 协议",
   "the URL is not valid: {+why}": "URL 无效：{+why}",
@@ -290,6 +292,7 @@ export const causes = {
   // Drain and rebalance.
   "The rebalance has ended early: {+why}": "重平衡提前结束：{+why}",
   "invalid {field}: {+why}": "{field} 无效：{+why}",
+  "error {code}: {text}": "错误 {code}：{text}",
   "invalid {field}: {node} is not a member of this cluster": "{field} 无效：{node} 不是本集群的成员",
   "{+node} runs an earlier release": "{+node} 运行的是旧版本",
   "{+node} takes no clients now": "{+node} 当前不接受客户端",

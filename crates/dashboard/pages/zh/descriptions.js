@@ -954,8 +954,8 @@ export const descriptions = {
     "列出各运行节点到其他成员的连接，及其延迟和积压的消息。",
   "Lists the last 100 events of the cluster that this node has seen, the latest first.":
     "列出本节点看到的最近 100 个集群事件，最新的在前。",
-  "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx.":
-    "创建规则。字段：rawsql、actions、id、enabled、on_action_failed、description。带 test=true 时仅用 ctx 中的列运行 rawsql。",
+  "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx, and shows what the actions would send.":
+    "创建规则。字段：rawsql、actions、id、enabled、on_action_failed、description。带 test=true 时仅用 ctx 中的列运行 rawsql，并显示各动作将发送的内容。",
   "Lists the rules with their counters, the newest first.": "列出规则及其计数，最新的在前。",
   "Returns a rule with its counters.": "返回一条规则及其计数。",
   "Changes the given fields of a rule.": "修改规则的指定字段。",
@@ -985,6 +985,7 @@ export const descriptions = {
   "Returns a type of action.": "返回一种动作类型。",
   "Lists the types of resources with their parameters.": "列出资源类型及其参数。",
   "Returns a type of resource.": "返回一种资源类型。",
+  "Lists the functions of rules with their parameters.": "列出规则的函数及其参数。",
   "Lists the events that rules can select, with their columns.": "列出规则可选择的事件及其列。",
   "Rules skip the messages of the broker under `$SYS`, even if they name these topics.":
     "规则跳过 Broker 在 `$SYS` 下的消息，即使规则指定了这些主题。",

@@ -34,7 +34,7 @@ impl Services {
         let Some(error) = error else { return control.deactivate(&name) };
         control.update_alarm(
             &name,
-            json!({"bridge": bridge, "error": error}),
+            json!({"bridge": bridge, "error": error, "fault": crate::fault_kind::FaultKind::of(error)}),
             format!("The bridge {bridge} does not work: {error}"),
         );
     }

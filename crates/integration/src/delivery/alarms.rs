@@ -7,6 +7,8 @@ use std::time::Duration;
 use mqtt::Now;
 use serde_json::{Value, json};
 
+use crate::fault_kind::FaultKind;
+
 /// `buffer_high` begins and ends at these shares of the limit.
 const HIGH_PERCENT: u64 = 80;
 const LOW_PERCENT: u64 = 60;
@@ -20,6 +22,15 @@ const LOG_EVERY_MS: u64 = 60_000;
 
 /// Activates or updates an alarm with its details and message, or deactivates it.
 pub(crate) type SetAlarm = Arc<dyn Fn(&str, Option<(Value, String)>) + Send + Sync>;
+
+/// The action that a queue belongs to, for the texts of alarms. Their names keep the name of the queue, on which monitoring relies.
+#[derive(Clone, Debug)]
+pub struct Subject {
+    /// The id of the rule.
+    pub rule: String,
+    /// The action and its rule in the words of their author.
+    pub title: String,
+}
 
 /// The state of a queue at one time.
 #[derive(Clone, Default)]
@@ -42,6 +53,8 @@ pub(super) struct Sample {
 
 pub(super) struct Alarms {
     name: String,
+    /// It changes with the rule.
+    subject: Box<dyn Fn() -> Option<Subject> + Send + Sync>,
     set_alarm: SetAlarm,
     active: BTreeSet<&'static str>,
     /// The drops at the last sample, and before the present alarm.
@@ -57,6 +70,7 @@ impl Alarms {
     pub fn new(name: &str, set_alarm: SetAlarm) -> Alarms {
         Alarms {
             name: name.to_owned(),
+            subject: Box::new(|| None),
             set_alarm,
             active: BTreeSet::new(),
             dropped: 0,
@@ -67,16 +81,24 @@ impl Alarms {
         }
     }
 
+    pub fn about(self, subject: impl Fn() -> Option<Subject> + Send + Sync + 'static) -> Alarms {
+        Alarms { subject: Box::new(subject), ..self }
+    }
+
+    fn title(&self) -> String {
+        (self.subject)().map_or_else(|| self.name.clone(), |subject| subject.title)
+    }
+
     pub fn update(&mut self, sample: &Sample, now: Now) {
         let Sample { bytes, bytes_max, drop_cause, last_error, .. } = sample;
-        let name = self.name.clone();
+        let (name, title) = (self.name.clone(), self.title());
 
         let percent = bytes * 100 / bytes_max.max(&1);
         let threshold = if self.active.contains("buffer_high") { LOW_PERCENT } else { HIGH_PERCENT };
         let high = || {
             (
                 json!({ "buffer": name, "used": bytes, "limit": bytes_max }),
-                format!("The buffer of {name} is {percent} % full"),
+                format!("The buffer of {title} is {percent} % full"),
             )
         };
         self.set("buffer_high", (percent >= threshold).then(high));
@@ -91,15 +113,15 @@ impl Alarms {
         let dropping = || {
             (
                 json!({ "buffer": name, "dropped": count, "reason": drop_cause }),
-                format!("{name} has dropped {count} records: {drop_cause}"),
+                format!("{title} has dropped {count} records: {drop_cause}"),
             )
         };
         self.set("buffer_dropping", (count > 0).then(dropping));
 
         let failing = |_| {
             (
-                json!({ "buffer": name, "error": last_error }),
-                format!("The receiver of {name} takes no records: {last_error}"),
+                json!({ "buffer": name, "error": last_error, "fault": FaultKind::of(last_error) }),
+                format!("The receiver of {title} takes no records: {last_error}"),
             )
         };
         self.set(
@@ -110,7 +132,7 @@ impl Alarms {
         let fault = |error| {
             (
                 json!({ "buffer": name, "error": error }),
-                format!("The buffer of {name} cannot use its disk: {error}"),
+                format!("The buffer of {title} cannot use its disk: {error}"),
             )
         };
         self.set("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
@@ -120,13 +142,13 @@ impl Alarms {
 
     fn update_backlog(&mut self, sample: &Sample) {
         let Sample { queued, oldest_ms, batch_time, dead_letters, last_error, .. } = sample;
-        let name = self.name.clone();
+        let (name, title) = (self.name.clone(), self.title());
 
         let threshold = if self.active.contains("buffer_late") { LATE_MS / 2 } else { LATE_MS };
         let late = || {
             (
                 json!({ "buffer": name, "queued": queued, "oldest_ms": oldest_ms, "error": last_error }),
-                format!("{name} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
+                format!("{title} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
             )
         };
         self.set("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
@@ -134,7 +156,7 @@ impl Alarms {
         let refused = || {
             (
                 json!({ "buffer": name, "count": dead_letters }),
-                format!("{name} has {dead_letters} dead letters"),
+                format!("{title} has {dead_letters} dead letters"),
             )
         };
         self.set("dead_letters", (*dead_letters > 0).then(refused));
@@ -158,7 +180,12 @@ impl Alarms {
         }
     }
 
-    fn set(&mut self, kind: &'static str, facts: Option<(Value, String)>) {
+    fn set(&mut self, kind: &'static str, mut facts: Option<(Value, String)>) {
+        if let Some((details, _)) = &mut facts
+            && let Some(subject) = (self.subject)()
+        {
+            details["rule"] = subject.rule.into();
+        }
         if self.active.remove(kind) || facts.is_some() {
             self.active.extend(facts.is_some().then_some(kind));
             (self.set_alarm)(&format!("{kind}/{}", self.name), facts);

@@ -1,10 +1,12 @@
 //! The metrics of a queue, as the REST API shows them.
 
 use mqtt::Epoch;
-use pipeline::{DELAY_BOUNDS_MS, Pipeline};
+use pipeline::{DELAY_BOUNDS_MS, OutcomeTimes, Pipeline};
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::error_state::ErrorState;
 
 /// The metrics of a buffer on one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -32,6 +34,8 @@ pub struct QueueMetrics {
     pub is_failing: bool,
     /// The cause of the last failed attempt.
     pub last_error: Option<String>,
+    #[serde(flatten)]
+    pub errors: ErrorState,
     pub delay: Delays,
 }
 
@@ -43,11 +47,22 @@ impl QueueMetrics {
         self.failed += stats.rejected + stats.dropped;
         self.retried += stats.retried;
         self.dropped += stats.dropped;
-        self.last_error = stats.last_error.clone().or(self.last_error.take());
+        self.add_error(stats.last_error.clone(), stats.times);
         self.delay.bounds_ms = DELAY_BOUNDS_MS.into();
         self.delay.counts.resize(stats.delays.len(), 0);
         self.delay.counts.iter_mut().zip(stats.delays).for_each(|(sum, count)| *sum += count);
         self.delay.sum_ms = self.delay.sum_ms.saturating_add(stats.delay_sum_ms);
+    }
+
+    /// Keeps the later error.
+    pub(crate) fn add_error(&mut self, error: Option<String>, times: OutcomeTimes) {
+        let now = Clock::epoch();
+        let state = ErrorState::new(times, now);
+        if state.last_error_at >= self.errors.last_error_at {
+            self.last_error = error.or(self.last_error.take());
+        }
+        self.errors.merge(state, now);
+        self.errors.has_error |= self.is_failing;
     }
 
     pub(super) fn add_backlog(&mut self, records: u64, bytes: u64, oldest: Option<Epoch>) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pipeline::{Capacity, ConsumerOptions, Order, Pipeline, Record, SinkLimits, order_key};
 
+use super::alarms::Subject;
 use super::gate::Gate;
 use super::sink::Sink;
 
@@ -44,6 +45,8 @@ pub struct QueueOptions {
     pub level: usize,
     /// Records with a stamp of this gate wait for the earlier ones of their key in its other queues.
     pub gate: Option<Arc<Gate>>,
+    /// Without it, alarms speak of the name of the queue.
+    pub subject: Option<Subject>,
 }
 
 /// The place of the waiting records.
@@ -70,6 +73,7 @@ impl Default for QueueOptions {
             on_failure: None,
             level: 0,
             gate: None,
+            subject: None,
         }
     }
 }

@@ -3,7 +3,10 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use mqtt::Epoch;
 use parking_lot::Mutex;
+use pipeline::OutcomeTimes;
+use platform::Clock;
 
 /// Threads count on different cache lines, up to this number.
 const STRIPES: usize = 8;
@@ -38,6 +41,15 @@ pub(super) struct Counters {
     rate: Mutex<Rate>,
     /// The last error, and the time at which one was last logged.
     error: Mutex<Option<(String, Instant)>>,
+    outcomes: Mutex<Outcomes>,
+}
+
+/// A successful run reads no clock. It gets the time of the last look at the counters before it, which is up to a second early.
+#[derive(Default)]
+struct Outcomes {
+    times: OutcomeTimes,
+    successes: u64,
+    looked_at: Option<Epoch>,
 }
 
 /// Runs in a second.
@@ -65,7 +77,28 @@ impl Counters {
             tracing::warn!(id, error, "a rule or an action has failed");
         }
         *last = Some((error.to_owned(), logged.unwrap_or_else(Instant::now)));
+        self.note(OutcomeTimes::note_error);
         self.count(Count::Error);
+    }
+
+    /// Takes the errors so far for mended, as their rule or action has changed.
+    pub fn note_change(&self) {
+        self.note(OutcomeTimes::note_success);
+    }
+
+    pub fn times(&self) -> OutcomeTimes {
+        self.note(|_, _| ())
+    }
+
+    /// Notes the successes since the last call, and then an outcome of this moment.
+    fn note(&self, outcome: fn(&mut OutcomeTimes, Epoch)) -> OutcomeTimes {
+        let (Outcomes { times, successes, looked_at }, now) = (&mut *self.outcomes.lock(), Clock::epoch());
+        let ([passed, _, no_result, _], since) = (self.sums(), looked_at.replace(now).unwrap_or(now));
+        if std::mem::replace(successes, passed + no_result) < passed + no_result {
+            times.note_success(since);
+        }
+        outcome(times, now);
+        *times
     }
 
     /// The sums, in the order of [`Count`].
@@ -83,6 +116,7 @@ impl Counters {
 
     /// Updates the rate, `seconds` after the last call.
     pub fn tick(&self, seconds: f64) {
+        self.times();
         let (rate, total) = (&mut *self.rate.lock(), self.sums().iter().sum::<u64>());
         rate.current = total.saturating_sub(std::mem::replace(&mut rate.total, total)) as f64 / seconds;
         rate.max = rate.max.max(rate.current);
@@ -94,6 +128,7 @@ impl Counters {
         self.stripes.iter().flat_map(|stripe| &stripe.0).for_each(|count| count.store(0, Relaxed));
         *self.rate.lock() = Rate::default();
         *self.error.lock() = None;
+        *self.outcomes.lock() = Outcomes::default();
     }
 }
 
@@ -112,6 +147,11 @@ mod tests {
         counters.tick(2.0);
         let Rate { current, max, average, .. } = counters.rate();
         assert_eq!((counters.sums(), current, max, average), ([0, 1, 19, 0], 0.0, 10.0, 5.0));
+        assert!(counters.times().ends_with_error);
+        counters.count(Count::Queued);
+        assert!(counters.times().ends_with_error, "the queue knows the outcome");
+        counters.count(Count::Success);
+        assert!(!counters.times().ends_with_error);
         counters.reset();
         assert_eq!((counters.sums(), counters.last_error()), ([0; 4], None));
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use node::control::message::ControlHandle;
 use parking_lot::Mutex;
+use platform::Clock;
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -14,6 +15,7 @@ use crate::catalog;
 use crate::definition::Resource;
 use crate::delivery::{BoxFuture, Delivery, Order, Outcome, Record, Sink, SinkLimits};
 use crate::environment::Environment;
+use crate::fault_kind::FaultKind;
 use crate::source::{self, RunningSource, Sources};
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -30,7 +32,8 @@ pub(super) struct RunningResource {
 
 pub(super) struct Health {
     pub sink: Arc<dyn Sink>,
-    last_error: Mutex<Option<String>>,
+    /// With the time of its check.
+    last_error: Mutex<Option<(String, u64)>>,
     source: Mutex<Option<RunningSource>>,
     wants_check: Arc<Notify>,
     /// `None` once the resource has been replaced or deleted.
@@ -64,7 +67,7 @@ impl RunningResource {
         let is_open = opened.is_ok();
         let health = Arc::new(Health {
             sink: opened.unwrap_or_else(|why| Arc::new(Unavailable(why))),
-            last_error: Mutex::new(Some("no answer yet".into())),
+            last_error: Mutex::new(Some(("no answer yet".into(), Clock::epoch().0))),
             source: Mutex::default(),
             wants_check: Arc::default(),
             alarm: Mutex::new(Some(Alarm {
@@ -106,9 +109,10 @@ impl Drop for RunningResource {
 
 impl Health {
     pub fn last(&self) -> ResourceStatus {
-        let last_error = self.last_error.lock().clone();
+        let (last_error, last_error_at) = self.last_error.lock().clone().unzip();
+        let fault = last_error.as_deref().map(FaultKind::of);
         let source = self.source.lock().as_ref().map(RunningSource::metrics);
-        ResourceStatus { is_alive: last_error.is_none(), last_error, source }
+        ResourceStatus { is_alive: last_error.is_none(), last_error, last_error_at, fault, source }
     }
 
     /// Checks the resource now, if it answers quickly.
@@ -122,13 +126,18 @@ impl Health {
         let last_error = self.sink.check().await.err();
         match (&*self.alarm.lock(), &last_error) {
             (Some(Alarm { control, name, id, type_name }), Some(error)) => {
-                let details = json!({"id": id, "type": type_name, "error": error});
-                control.update_alarm(name, details, format!("Resource {type_name}({id}) is down"));
+                let fault = FaultKind::of(error);
+                let details = json!({"id": id, "type": type_name, "error": error, "fault": fault});
+                let message = match fault {
+                    FaultKind::LoginRefused => format!("Resource {type_name}({id}) refuses the login"),
+                    _ => format!("Resource {type_name}({id}) is down"),
+                };
+                control.update_alarm(name, details, message);
             }
             (Some(alarm), None) => alarm.control.deactivate(&alarm.name),
             (None, _) => {}
         }
-        *self.last_error.lock() = last_error;
+        *self.last_error.lock() = last_error.map(|error| (error, Clock::epoch().0));
         self.last()
     }
 }

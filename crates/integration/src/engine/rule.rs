@@ -1,6 +1,6 @@
 //! A running rule, and how its definition becomes one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use rules::Statement;
 
 use super::action::{Effect, RunningAction, run_late, with_fallbacks};
 use super::counters::Counters;
+use super::naming;
 use super::output::Output;
 use super::resource::{RunningResource, Unavailable};
 use super::rule_set::{dating, events_of};
@@ -40,7 +41,7 @@ pub(super) struct Builder<'a> {
 /// The place of an action in its rule.
 #[derive(Clone, Copy)]
 struct Place<'a> {
-    rule_id: &'a str,
+    rule: &'a Rule,
     /// 0, or one more than that of the action whose fallback it is.
     level: usize,
     /// It gets events whose order is kept across the actions of a resource.
@@ -65,6 +66,20 @@ impl RunningRule {
         self.all_actions().find(|action| action.id == id)
     }
 
+    /// Takes the errors of the parts for mended that differ in the `new` version, or whose resource has `changed`.
+    pub fn note_changes(&self, new: &Rule, changed: &BTreeSet<String>) {
+        let has_new_sql = self.definition.rawsql != new.rawsql;
+        if has_new_sql {
+            self.counters.note_change();
+        }
+        for (old, running) in self.definition.all_actions().zip(self.all_actions()) {
+            let is_same = new.all_actions().any(|action| action == old);
+            if has_new_sql || !is_same || old.resource().is_some_and(|id| changed.contains(id)) {
+                running.counters.note_change();
+            }
+        }
+    }
+
     pub fn status(&self) -> RuleStatus {
         let metrics = |RunningAction { id, counters, queue, .. }: &RunningAction| {
             (
@@ -87,28 +102,29 @@ impl Builder<'_> {
             .map_err(|why| counters.fail(&definition.id, &why.to_string()));
         let has_stamps =
             statement.as_ref().is_ok_and(|it| events_of(it.topics()).any(|event| dating(event).is_some()));
-        let place = Place { rule_id: &definition.id, level: 0, has_stamps };
+        let place = Place { rule: &definition, level: 0, has_stamps };
         let actions = definition.actions.iter().map(|action| self.action(place, action, earlier)).collect();
         RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition }
     }
 
     fn action(&self, place: Place<'_>, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
-        let Place { rule_id, level, has_stamps } = place;
+        let Place { rule, level, has_stamps } = place;
         let fallbacks: Arc<[_]> = action
             .fallbacks
             .iter()
             .map(|fallback| {
-                self.action(Place { rule_id, level: level + 1, has_stamps: false }, fallback, earlier)
+                self.action(Place { rule, level: level + 1, has_stamps: false }, fallback, earlier)
             })
             .collect();
         let resource = action.resource().and_then(|id| self.resources.get(id));
         let compiled =
             Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
-        let (name, mut queue) = (format!("{rule_id}/{}", action.id), None);
+        let (name, mut queue) = (format!("{}/{}", rule.id, action.id), None);
+        let titled = |options| QueueOptions { subject: Some(naming::of_action(rule, action)), ..options };
         let effect = compiled.and_then(|(effect, params)| {
             if let (Effect::Send(sender), Some(resource)) = (&effect, resource) {
                 let options =
-                    queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
+                    titled(queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks)));
                 // A publisher that waits for the sink must not wait for a batch too.
                 let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
                 let gate = has_stamps.then(|| self.delivery.gate(&resource.definition.id));
@@ -129,7 +145,7 @@ impl Builder<'_> {
                 .is_at_least_once()
                 .then(|| QueueOptions { storage: Storage::Replicated, ..QueueOptions::default() })
         };
-        if let (Err(why), Some(options)) = (&effect, kept.or_else(promised)) {
+        if let (Err(why), Some(options)) = (&effect, kept.or_else(promised).map(titled)) {
             queue = self.delivery.open(&name, options, Arc::new(Unavailable(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());

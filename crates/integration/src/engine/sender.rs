@@ -39,6 +39,11 @@ impl Sender {
         Arc::new(Rendering { sender: self.clone(), sink: self.encoder.sink(resource) })
     }
 
+    /// See [`Encoder::details`].
+    pub fn details(&self, data: &[u8]) -> serde_json::Value {
+        self.encoder.details(data)
+    }
+
     /// Writes the data of a record, and returns its key.
     pub fn render(&self, run: &Run<'_>, record_id: RecordId, out: &mut Vec<u8>) -> Result<u64, String> {
         let (origin, mut result) = (Origin { record_id, ..run.origin }, Cow::Borrowed(run.result));

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::counters::Counters;
 use crate::delivery::QueueMetrics;
+use crate::error_state::ErrorState;
+use crate::fault_kind::FaultKind;
 use crate::source::SourceMetrics;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,6 +39,8 @@ pub struct RuleMetrics {
     /// A moving average over five minutes.
     pub speed_last5m: f64,
     pub last_error: Option<String>,
+    #[serde(flatten)]
+    pub errors: ErrorState,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -45,7 +50,7 @@ pub struct ActionMetrics {
     pub taken: u64,
     /// Results in the last second.
     pub speed: f64,
-    /// An action without a buffer has only `success`, `failed` and `last_error`.
+    /// An action without a buffer has only `success`, `failed` and its last error.
     #[serde(flatten)]
     pub queue: QueueMetrics,
 }
@@ -55,6 +60,12 @@ pub struct ActionMetrics {
 pub struct ResourceStatus {
     pub is_alive: bool,
     pub last_error: Option<String>,
+    /// The time of the check that has failed, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_error_at: Option<u64>,
+    /// The kind of `last_error`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<FaultKind>,
     /// Only for a source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<SourceMetrics>,
@@ -73,6 +84,7 @@ impl RuleMetrics {
             speed_max: rounded(rate.max),
             speed_last5m: rounded(rate.average),
             last_error: counters.last_error(),
+            errors: ErrorState::new(counters.times(), Clock::epoch()),
         }
     }
 }
@@ -82,7 +94,7 @@ impl ActionMetrics {
         let [success, failed, _, queued] = counters.sums();
         queue.success += success;
         queue.failed += failed;
-        queue.last_error = queue.last_error.or_else(|| counters.last_error());
+        queue.add_error(counters.last_error(), counters.times());
         ActionMetrics { taken: success + failed + queued, speed: rounded(counters.rate().current), queue }
     }
 }

@@ -49,6 +49,8 @@ pub struct SourceMetrics {
     pub failed: u64,
     /// The cause for the last of them.
     pub last_failure: Option<String>,
+    /// Its time, in milliseconds since 1970.
+    pub last_failure_at: Option<u64>,
 }
 
 /// The state of a source that peers poll.
@@ -155,7 +157,7 @@ impl Inlet {
             *logged_at = Some(Instant::now());
             tracing::error!(resource = self.id, why, total = metrics.failed, "a source drops a message");
         }
-        metrics.last_failure = Some(why);
+        (metrics.last_failure, metrics.last_failure_at) = (Some(why), Some(platform::Clock::epoch().0));
     }
 }
 

@@ -90,6 +90,7 @@ fn clickhouse_takes_the_example_and_usual_statements() {
     let error = |changes| resource_error(&node, "backend_clickhouse", &with(config.clone(), changes));
     assert_eq!(error(json!({})), None);
     assert!(error(json!({"key": "other"})).unwrap().contains("password"));
+    crate::sinks::refuses_login(&node, "backend_clickhouse", &with(config.clone(), json!({"key": "other"})));
 
     let resource = Resource::new(&node, "backend_clickhouse", "data_to_clickhouse", config);
     let cases = [

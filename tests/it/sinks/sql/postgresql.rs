@@ -101,6 +101,7 @@ fn usual_statements_work_over_tls_and_behind_pgbouncer() {
     let error = |changes| resource_error(&node, "backend_pgsql", &with(tls.clone(), changes)).unwrap();
     assert!(error(json!({"cacertfile": db.path("self.pem")})).contains("TLS"));
     assert!(error(json!({"password": "wrong"})).contains("authentication failed"));
+    crate::sinks::refuses_login(&node, "backend_pgsql", &with(tls.clone(), json!({"password": "wrong"})));
 
     let direct = Resource::new(&node, "backend_pgsql", "data_to_pgsql", tls);
     values_fit_their_columns(&direct, &db);

@@ -244,6 +244,7 @@ function kinds() {
       title: t("A resource cannot be reached"),
       text: t("Records for it wait in their buffers."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+      more: { view: "rules/resources", title: t("Resources") },
     },
     login_back_end_down: {
       title: t("An authentication back end does not answer"),
@@ -313,16 +314,29 @@ function kinds() {
   };
 }
 
-/** The kind of an alarm. One that is not known has its name as title, and comes last. @param {string} name @returns {Kind & { name: string, rank: number }} */
-export function kindOf(name) {
+/** The texts for a server that is in reach, by the `fault` in the details of an alarm. @param {string} key @param {unknown} fault @returns {Partial<Kind>} */
+function ofFault(key, fault) {
+  if (fault === "login_refused") {
+    const todo = t("The server answers. Correct the user name, the password or the key.");
+    return key === "resource" ? { title: t("A resource refuses the login"), todo } : { todo };
+  }
+  if (fault !== "other") return {};
+  const todo = t("The alarm has the last error, which names the cause.");
+  return key === "resource" ? { title: t("A resource cannot be used"), todo } : { todo };
+}
+
+/** The kind of an alarm. One that is not known has its name as title, and comes last. @param {Pick<AlarmJson, "name" | "details">} alarm @returns {Kind & { name: string, rank: number }} */
+export function kindOf({ name, details }) {
   const key = name.split("/")[0];
   const all = kinds();
   const rank = Object.keys(all).indexOf(key);
-  return rank < 0 ? { title: key, text: "", todo: "", name: key, rank: 99 } : { ...all[key], name: key, rank };
+  return rank < 0
+    ? { title: key, text: "", todo: "", name: key, rank: 99 }
+    : { ...all[key], ...ofFault(key, details?.fault), name: key, rank };
 }
 
 /**
- * @typedef {{ name: string, message: string, details: unknown, activate_at: number, duration: number }} AlarmJson
+ * @typedef {{ name: string, message: string, details?: Record<string, any>, activate_at: number, duration: number }} AlarmJson
  *   Times are microseconds.
  * @typedef {{ node: string, alarms: AlarmJson[], error?: string }} NodeAlarms
  * @typedef {AlarmJson & { node: string }} Alarm
@@ -333,16 +347,19 @@ export function kindOf(name) {
 export const alarmsOf = (nodes, node) =>
   nodes.filter((one) => !node || one.node === node).flatMap((one) => one.alarms.map((alarm) => ({ ...alarm, node: one.node })));
 
+/** One kind has a group for each advice. @param {Group["kind"]} kind */
+export const idOfKind = ({ name, todo }) => `${name} ${todo}`;
+
 /** Groups alarms by kind, the most urgent first. @param {NodeAlarms[]} nodes @param {string} [node] @returns {Group[]} */
 export function groupsOf(nodes, node) {
   /** @type {Map<string, Group>} */
   const groups = new Map();
   for (const alarm of alarmsOf(nodes, node)) {
-    const kind = kindOf(alarm.name);
-    const group = groups.get(kind.name) ?? { kind, nodes: [], alarms: [] };
+    const kind = kindOf(alarm);
+    const group = groups.get(idOfKind(kind)) ?? { kind, nodes: [], alarms: [] };
     if (!group.nodes.includes(alarm.node)) group.nodes.push(alarm.node);
     group.alarms.push(alarm);
-    groups.set(kind.name, group);
+    groups.set(idOfKind(kind), group);
   }
   return [...groups.values()].sort((a, b) => a.kind.rank - b.kind.rank);
 }

@@ -7,7 +7,7 @@ import { Card } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { href } from "../../route.js";
 import { t } from "../../words.js";
-import { messageOf } from "./kinds.js";
+import { idOfKind, messageOf } from "./kinds.js";
 
 /** @typedef {import("./kinds.js").Group} Group */
 
@@ -22,7 +22,7 @@ export function AlarmSummary({ groups }) {
   ];
   return html`
     <${Card} title=${t("Alarms")} actions=${html`<a href=${href(["alarms"])}>${t("All alarms")}</a>`} wide>
-      <${Table} caption=${t("Active alarms")} rows=${groups} columns=${columns} id=${(/** @type {Group} */ one) => one.kind.name} />
+      <${Table} caption=${t("Active alarms")} rows=${groups} columns=${columns} id=${(/** @type {Group} */ one) => idOfKind(one.kind)} />
     <//>
   `;
 }

@@ -36,7 +36,7 @@ const impactName = (impact) =>
 
 /** One sentence for each kind of problem, for a banner. @param {Members} members */
 export const sentencesOf = (members) =>
-  [...new Set(reportedOf(members).map((one) => t("{title}.", { title: kindOf(one.name).title })))].slice(0, 3).join(" ");
+  [...new Set(reportedOf(members).map((one) => t("{title}.", { title: kindOf(one).title })))].slice(0, 3).join(" ");
 
 /** The colour of a banner; `undefined` without problems. @param {Members} members */
 export function colourOf(members) {
@@ -55,7 +55,7 @@ export function ProblemsCard({ members }) {
   }
   /** @type {import("../../parts/table.js").Column<Problem & { nodes: string[] }>[]} */
   const columns = [
-    { title: t("Alarm"), cell: (one) => html`<b>${kindOf(one.name).title}</b><br /><small>${one.name}</small>` },
+    { title: t("Alarm"), cell: (one) => html`<b>${kindOf(one).title}</b><br /><small>${one.name}</small>` },
     {
       title: t("State"),
       cell: (one) => html`<${Badge} kind=${one.impact === "at_risk" ? "warn" : "bad"}>${impactName(one.impact)}<//>`,

@@ -2,26 +2,44 @@
 
 import { html } from "../../html.js";
 import { reported } from "../../reported.js";
+import { useRef } from "../../vendor/preact.js";
 import { t } from "../../words.js";
-import { grouped, local, targetOf, titleOf } from "./data.js";
+import { Completing, insert, isTextField, keepFocus } from "./completion.js";
+import { givenName, grouped, local, targetOf, titleOf } from "./data.js";
 import { Field, initialValues, Params } from "./form.js";
+import { Sends } from "./previews.js";
 import { editResource } from "./resources.js";
+import { Warnings } from "./sql.js";
+import { inTemplate, placeholder } from "./suggestions.js";
 
 /**
  * @import { Action, Catalog, Type, Values } from "./data.js"
- * @typedef {Action & { key?: number }} Edited A new action has a key instead of an id.
+ * @typedef {Action & { key?: number }} Edited A new action has a key, and an id only if the user has named it.
  */
+
+/** The node keeps the defaults of EMQ X 4.4 for scripts. A new action of the editor writes no text `undefined`. */
+const PRESETS = { sql_insert_null: true };
 
 let lastKey = 0;
 
+/** @param {Type} type */
+const newParams = (type) => ({
+  ...initialValues(type),
+  ...Object.fromEntries(Object.entries(PRESETS).filter(([name]) => name in type.params)),
+});
+
 /** The actions as the API takes them. With its id an action keeps its backlog. @param {Action[]} actions @returns {Action[]} */
 export const forRequest = (actions) =>
-  actions.map(({ id, name, params, fallbacks }) => ({ id, name, params, fallbacks: forRequest(fallbacks) }));
+  actions.map(({ id, name, params, fallbacks }) => ({ id: id || undefined, name, params, fallbacks: forRequest(fallbacks) }));
 
-/** @param {{ actions: Edited[], catalog: Catalog, areFallbacks?: boolean, onChange: (actions: Edited[]) => void }} props */
-export function ActionForms({ actions, catalog, areFallbacks, onChange }) {
+/**
+ * @param {{ actions: Edited[], catalog: Catalog, names: string[], test: import("./tester.js").Test, warnings?: string[],
+ *   previews?: import("./previews.js").Preview[], areFallbacks?: boolean, onChange: (actions: Edited[]) => void }} props
+ *   `names` are those that the SQL selects.
+ */
+export function ActionForms({ actions, catalog, names, test, warnings, previews, areFallbacks, onChange }) {
   const add = (/** @type {Type} */ type) =>
-    onChange([...actions, { key: ++lastKey, name: type.name, params: initialValues(type), fallbacks: [] }]);
+    onChange([...actions, { key: ++lastKey, name: type.name, params: newParams(type), fallbacks: [] }]);
   const form = (/** @type {Edited} */ action, /** @type {number} */ at) => {
     const type = catalog.actions.find((one) => one.name === action.name);
     const title = titleOf(catalog.actions, action.name);
@@ -42,14 +60,31 @@ export function ActionForms({ actions, catalog, areFallbacks, onChange }) {
           html`<${ResourceChoice} names=${type?.types} catalog=${catalog} id=${action.params.$resource}
             onChange=${(/** @type {string} */ $resource) => setParams({ $resource })} />`
         }
-        ${type && html`<${Params} type=${type} values=${action.params} onChange=${setParams} />`}
+        ${
+          Boolean(type?.types?.length) &&
+          html`<div class="filters"><${Field} name="action_id" label=${t("Name of the action")} placeholder=${t("automatic")}
+            pattern="[\\w\\-]{1,64}" title=${t("Letters, digits, - and _.")} disabled=${!action.key}
+            value=${action.key ? (action.id ?? "") : givenName(action)} onChange=${(/** @type {string} */ id) => update({ id })} /></div>`
+        }
+        ${
+          type &&
+          Object.keys(type.params).length > 0 &&
+          html`<${Templates} names=${type.types?.length ? [...new Set([...names, "record_id"])] : names}>
+            <${Params} type=${type} values=${action.params} onChange=${setParams} />
+          <//>`
+        }
+        <div class="sends">
+          <div><button type="button" onClick=${() => test.run("sample")}>${t("Show what it would send")}</button></div>
+          ${previews?.[at] ? html`<${Sends} preview=${previews[at]} />` : html`<p class="message ${test.outcome.kind ?? ""}">${test.outcome.text?.()}</p>`}
+        </div>
         ${
           (!areFallbacks || action.fallbacks.length > 0) &&
           html`<details>
             <summary>${t("Fallbacks ({n})", { n: action.fallbacks.length })}</summary>
             <div class="fallbacks">
               <p class="note">${t("They get a result when this action has finally failed.")}</p>
-              <${ActionForms} areFallbacks actions=${action.fallbacks} catalog=${catalog} onChange=${(/** @type {Edited[]} */ fallbacks) => update({ fallbacks })} />
+              <${ActionForms} areFallbacks actions=${action.fallbacks} catalog=${catalog} names=${names} test=${test} previews=${previews?.[at]?.fallbacks}
+                onChange=${(/** @type {Edited[]} */ fallbacks) => update({ fallbacks })} />
             </div>
           </details>`
         }
@@ -58,6 +93,7 @@ export function ActionForms({ actions, catalog, areFallbacks, onChange }) {
   };
   return html`
     <div class="state">${actions.map(form)}</div>
+    <${Warnings} warnings=${warnings} />
     <div class="kinds" role="group" aria-label=${areFallbacks ? t("Add a fallback") : t("Add an action")}>
       ${grouped(catalog.actions, []).map(
         ({ label, types }) => html`<div>
@@ -67,6 +103,30 @@ export function ActionForms({ actions, catalog, areFallbacks, onChange }) {
           </div>
         </div>`,
       )}
+    </div>
+  `;
+}
+
+/** Offers placeholders for the fields among its children: while one is typed, and as buttons. @param {{ names: string[], children?: unknown }} props */
+function Templates({ names, children }) {
+  const last = useRef(/** @type {import("./completion.js").TextField | null} */ (null));
+  const onFocus = (/** @type {Event} */ { target }) => {
+    if (isTextField(target) && target.inputMode !== "numeric") last.current = target;
+  };
+  const write = (/** @type {string} */ name) => (/** @type {{ currentTarget: HTMLElement }} */ event) => {
+    const all = event.currentTarget.closest(".templates");
+    const field = last.current?.isConnected ? last.current : (all?.querySelector("textarea") ?? all?.querySelector("input"));
+    if (!isTextField(field)) return;
+    if (field !== last.current) field.setSelectionRange(field.value.length, field.value.length);
+    insert(field, placeholder(name));
+  };
+  return html`
+    <div class="templates" onfocusin=${onFocus}>
+      <div class="columns" role="group" aria-label=${t("Insert a placeholder")} onMouseDown=${keepFocus}>
+        <span class="note">${t("Insert a placeholder")}</span>
+        ${names.map((name) => html`<button type="button" class="code" onClick=${write(name)}>${placeholder(name)}</button>`)}
+      </div>
+      <${Completing} suggest=${inTemplate(names)}>${children}<//>
     </div>
   `;
 }

@@ -14,7 +14,7 @@ import { language, t } from "../../words.js";
  * @typedef {{ id?: string, name: string, params: Values, fallbacks: Action[], metrics?: OfNode[] }} Action
  * @typedef {{ id: string, rawsql: string, description: string, on_action_failed: string, actions: Action[] }} Draft
  * @typedef {Draft & { enabled: boolean, for: string[], metrics: OfNode[], warnings?: string[] }} Rule
- * @typedef {{ id: string, type: string, description: string, config: Values, status?: OfNode[] }} Resource
+ * @typedef {{ id: string, type: string, description: string, config: Values, status?: OfNode[], warnings?: string[] }} Resource
  * @typedef {{ event: string, title: Label, description: Label, columns: string[], test_columns: Values, sql_example: string }} RuleEvent
  * @typedef {{ actions: Type[], resourceTypes: Type[], resources: import("../../answer.js").Live<Resource[]> }} Catalog
  */
@@ -43,6 +43,15 @@ export const withFallbacks = (actions) => actions.flatMap((one) => [one, ...with
 
 /** The sum of a counter over all actions of a rule. @param {Rule} rule @param {string} name */
 export const actionTotal = (rule, name) => withFallbacks(rule.actions).reduce((sum, one) => sum + total(one, name), 0);
+
+/** The number of dead letters of a rule and its actions. @param {Rule} rule */
+export const deadLetters = (rule) => total(rule, "dead_letters") + actionTotal(rule, "dead_letters");
+
+/** True if an action of the rule promises delivery. @param {Rule} rule */
+export const isAtLeastOnce = (rule) => withFallbacks(rule.actions).some((one) => one.params.delivery === "at_least_once");
+
+/** The id of an action, unless the node has generated it. @param {Action} action */
+export const givenName = ({ id = "", name }) => (id.startsWith(`${name}_`) ? "" : id);
 
 /** The parameters that a form shows, in their order. @param {Pick<Type, "params">} type */
 export const paramsOf = (type) =>

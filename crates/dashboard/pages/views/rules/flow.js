@@ -1,18 +1,20 @@
 /** The way of the data of one rule: from topics through the rule to its actions and their resources. */
 
-import { bytes, duration, number } from "../../format.js";
+import { bytes, duration, number, time } from "../../format.js";
 import { html } from "../../html.js";
 import { nodeNames, topicText, withNodeLinks } from "../../parts/names.js";
 import { Badge } from "../../parts/page.js";
 import { translated } from "../../reported.js";
 import { href } from "../../route.js";
 import { t } from "../../words.js";
-import { actionTotal, targetOf, titleOf, total, withFallbacks } from "./data.js";
+import { deadLetters, givenName, targetOf, titleOf, total, withFallbacks } from "./data.js";
 
 /** @import { Action, Catalog, OfNode, Resource, Rule } from "./data.js" */
 
 /** Wait beyond the batch time from which an action counts as delayed, in milliseconds. */
 const LATE = 5000;
+/** Time for which an error counts in spite of later successes, in milliseconds. The nodes use the same. */
+const RECENT = 5000;
 
 /** @param {{ metrics?: OfNode[] }} buffer */
 export const oldest = ({ metrics = [] }) => Math.max(0, ...metrics.map((node) => node.oldest_ms ?? 0));
@@ -26,32 +28,54 @@ export function meanDelay({ metrics = [] }) {
 /** @param {string} id */
 export const ruleLink = (id) => html`<a href=${href(["rules", "list", id])}>${id}</a>`;
 
+/**
+ * True if the last error of a node is not mended. Another node may have taken over the traffic, so its later success counts too.
+ * Resources and nodes of release 0.3 report no `has_error`.
+ * @param {OfNode} node @param {OfNode[]} all
+ */
+const isFaulty = ({ last_error, last_error_at, has_error = true, is_failing }, all) =>
+  Boolean(last_error) &&
+  (is_failing || !last_error_at || (has_error && !all.some((other) => other.mended_at > last_error_at + RECENT)));
+
+/** @param {{ metrics?: OfNode[] }} owner */
+const hasError = ({ metrics = [] }) => metrics.some((node) => isFaulty(node, metrics));
+
 /** @param {{ rule: Rule }} props */
 export const RuleState = ({ rule }) => html`
   <div class="badges">
     <${Badge} kind=${rule.enabled ? "good" : "plain"}>${rule.enabled ? t("on") : t("off")}<//>
     ${withFallbacks(rule.actions).some((one) => oldest(one) > LATE + (one.params.batch_time ?? 0)) && html`<${Badge} kind="warn">${t("backlog")}<//>`}
-    ${total(rule, "exception") + actionTotal(rule, "failed") > 0 && html`<${Badge} kind="bad">${t("errors")}<//>`}
+    ${[rule, ...withFallbacks(rule.actions)].some(hasError) && html`<${Badge} kind="bad">${t("errors")}<//>`}
+    ${deadLetters(rule) > 0 && html`<${Badge} kind="warn">${t("dead letters")}<//>`}
+    ${Boolean(rule.warnings?.length) && html`<${Badge} kind="warn">${t("warnings")}<//>`}
   </div>
 `;
 
 /** @param {{ resource: Resource }} props */
 export function ResourceState({ resource: { status = [] } }) {
   const [n, all] = [status.filter((node) => node.is_alive).length, status.length];
-  if (n === 0) return html`<${Badge} kind="bad">${t("unreachable")}<//>`;
+  const has = (/** @type {string} */ fault) => status.some((node) => node.fault === fault);
+  const word = has("login_refused") ? t("login refused") : has("unreachable") ? t("unreachable") : t("failing");
+  if (n === 0) return html`<${Badge} kind="bad">${word}<//>`;
   if (n < all) return html`<${Badge} kind="warn">${t("{n} of {all} nodes", { n, all })}<//>`;
   return html`<${Badge} kind="good">${t("reachable")}<//>`;
 }
 
-/** Each different error once. It names its nodes unless all have it. @param {{ nodes?: OfNode[] }} props */
+/** Each different error once, with its latest time. It names its nodes unless all have it. @param {{ nodes?: OfNode[] }} props */
 export function LastErrors({ nodes = [] }) {
   const line = (/** @type {string} */ error) => {
-    const names = nodes.filter((one) => one.last_error === error).map((one) => one.node);
+    const having = nodes.filter((one) => one.last_error === error);
+    const names = having.map((one) => one.node);
+    const at = Math.max(...having.map((one) => one.last_error_at ?? 0));
+    const isMended = !having.some((one) => isFaulty(one, nodes));
     const label =
       names.length < nodes.length
         ? withNodeLinks(t("Last error on {nodes}", { nodes: nodeNames(names) }), names)
         : t("Last error");
-    return html`<p class="last-error"><small>${label}</small>${translated(error)}</p>`;
+    return html`<p class=${isMended ? "last-error mended" : "last-error"}>
+      <small>${label}${at > 0 && html` · <time datetime=${new Date(at).toISOString()}>${time(at)}</time>`}${isMended && ` · ${t("over")}`}</small>
+      ${translated(error)}
+    </p>`;
   };
   return html`<div class="state">${[...new Set(nodes.flatMap((one) => one.last_error ?? []))].map(line)}</div>`;
 }
@@ -110,6 +134,7 @@ function Branch({ action, isFallback, catalog }) {
     <div class=${isFallback ? "branch fallback" : "branch"}>
       <${Stage} label=${isFallback ? t("Fallback") : t("Rule action")} rows=${rows} errors=${action.metrics}>
         <strong>${titleOf(catalog.actions, action.name)}</strong>
+        ${givenName(action) && html`<span>${givenName(action)}</span>`}
         ${action.params.delivery === "at_least_once" && html`<p><${Badge}>${t("At least once")}<//></p>`}
       <//>
       ${target && html`<${Stage} label=${t("Target")}>${topicText(target)}<//>`}

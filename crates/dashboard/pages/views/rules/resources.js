@@ -14,11 +14,18 @@ import { t } from "../../words.js";
 import { grouped, local, targetOf, titleOf, total } from "./data.js";
 import { LastErrors, ResourceState } from "./flow.js";
 import { Field, initialValues, Params } from "./form.js";
+import { Warnings } from "./sql.js";
 
 /** @import { Catalog, Resource, Values } from "./data.js" */
 
+/** Time for which a message that a source has dropped is shown as a present error, in milliseconds. */
+const DROP_SHOWN = 60_000;
+
 /** @param {Resource} resource */
 const bodyOf = ({ id, type, description, config }) => ({ id: id || undefined, type, description, config });
+
+/** @param {Values} answer @returns {string[]} */
+const warningsOf = (answer) => answer.warnings ?? answer.data?.warnings ?? [];
 
 /** The node uses the stored secrets of the resource with this id. @param {Resource} resource */
 const test = (resource) => request("POST", "resources", { query: { test: true }, body: bodyOf(resource) });
@@ -45,7 +52,8 @@ export function Resources({ catalog }) {
     },
     {
       title: t("State"),
-      cell: (one) => html`<${ResourceState} resource=${one} /><${LastErrors} nodes=${one.status} />${sourceState(one)}`,
+      cell: (one) =>
+        html`<${ResourceState} resource=${one} /><${LastErrors} nodes=${one.status} />${sourceState(one)}<${Warnings} warnings=${one.warnings} />`,
     },
     {
       title: "",
@@ -67,7 +75,11 @@ export function Resources({ catalog }) {
 
 /** The nodes and counters of a source. @param {Resource} resource */
 function sourceState({ status = [] }) {
-  const metrics = status.flatMap(({ node, source }) => (source ? [{ ...source, node, last_error: source.last_failure }] : []));
+  const metrics = status.flatMap(({ node, source }) => {
+    if (!source) return [];
+    const { last_failure: last_error, last_failure_at: last_error_at } = source;
+    return [{ ...source, node, last_error, last_error_at, has_error: Date.now() - last_error_at < DROP_SHOWN }];
+  });
   if (metrics.length === 0) return null;
   const nodes = nodeNames(metrics.filter((one) => one.is_active).map((one) => one.node));
   const counts = ["published", "waiting", "skipped", "failed"].map((name) => [name, number(total({ metrics }, name))]);
@@ -99,6 +111,13 @@ export function editResource(catalog, onSaved, old) {
         ? request("PUT", `resources/${segment(old.id)}`, { body })
         : request("POST", "resources", { body }));
       onSaved(old?.id ?? answer.data.id);
+      const warnings = warningsOf(answer);
+      if (warnings.length > 0)
+        ask({
+          title: t("The resource is saved, but it has warnings"),
+          text: html`<${Warnings} warnings=${warnings} />`,
+          yes: t("Close"),
+        });
     },
   });
 }
@@ -106,7 +125,9 @@ export function editResource(catalog, onSaved, old) {
 /** @param {{ catalog: Catalog, draft: import("../../store.js").Store<Resource>, isNew: boolean }} props */
 function ResourceForm({ catalog: { resourceTypes: types, actions }, draft, isNew }) {
   const resource = useStore(draft);
-  const [outcome, setOutcome] = useState({ text: "", kind: "" });
+  const [outcome, setOutcome] = useState(
+    /** @type {{ text: string, kind: string, warnings?: string[] }} */ ({ text: "", kind: "" }),
+  );
   const type = types.find((one) => one.name === resource.type);
   const update = (/** @type {Partial<Resource>} */ changes) => {
     draft.set({ ...draft.value, ...changes });
@@ -121,8 +142,8 @@ function ResourceForm({ catalog: { resourceTypes: types, actions }, draft, isNew
   const runTest = async () => {
     setOutcome({ text: t("Connecting…"), kind: "" });
     const result = await test(resource).then(
-      () => ({ text: t("The connection works."), kind: "good" }),
-      (error) => ({ text: error.message, kind: "bad" }),
+      (answer) => ({ text: t("The connection works."), kind: "good", warnings: warningsOf(answer) }),
+      (error) => ({ text: error.message, kind: "bad", warnings: warningsOf(error.answer) }),
     );
     if (draft.value === resource) setOutcome(result);
   };
@@ -142,6 +163,7 @@ function ResourceForm({ catalog: { resourceTypes: types, actions }, draft, isNew
           onChange=${(/** @type {Values} */ changes) => update({ config: { ...draft.value.config, ...changes } })} />`
       }
     </div>
+    <${Warnings} warnings=${outcome.warnings ?? resource.warnings} />
     <div class="banner">
       <button type="button" onClick=${runTest}>${t("Test connection")}</button>
       <span class="message ${outcome.kind}" role="status">${outcome.text}</span>

@@ -10,8 +10,9 @@ import { Card, Page, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { href } from "../../route.js";
 import { t } from "../../words.js";
-import { actionTotal, withFallbacks } from "./data.js";
+import { deadLetters, isAtLeastOnce, withFallbacks } from "./data.js";
 import { DeadLetters } from "./dead-letters.js";
+import { drafts, UnsavedRules } from "./drafts.js";
 import { Flow } from "./flow.js";
 import { Sql, Warnings } from "./sql.js";
 
@@ -20,11 +21,31 @@ import { Sql, Warnings } from "./sql.js";
 /** @param {string} id @param {boolean} enabled */
 export const setEnabled = (id, enabled) => request("PUT", `rules/${segment(id)}`, { body: { enabled } });
 
+/** @param {string} id */
+export const deleteRule = (id) => request("DELETE", `rules/${segment(id)}`).then(() => drafts.delete(id));
+
+/** The price of switching these rules off. @param {Rule[]} rules */
+export function offWarning(rules) {
+  const ids = rules.filter((rule) => rule.enabled && isAtLeastOnce(rule)).map((rule) => rule.id);
+  if (ids.length === 0) return t("Messages and events pass it by until it is switched on again.");
+  return t(
+    "This ends the promise “at least once” of {rules}. While a rule is off, its messages are still acknowledged, but never reach its actions, not even later. Records that wait already are sent. A rule and its resource can be changed while it is on.",
+    { rules: ids.join(", ") },
+  );
+}
+
 /** @param {{ rule: Rule, onDone: () => void }} props */
-export function Switch({ rule: { id, enabled }, onDone }) {
+export function Switch({ rule, onDone }) {
+  const { id, enabled } = rule;
   const action = () => setEnabled(id, !enabled).then(onDone);
-  const text = t("Messages and events pass it by until it is switched on again.");
-  const switchOff = () => ask({ title: t("Switch the rule {id} off?", { id }), text, yes: t("Switch off"), action });
+  const switchOff = () =>
+    ask({
+      title: t("Switch the rule {id} off?", { id }),
+      text: offWarning([rule]),
+      yes: t("Switch off"),
+      isDanger: isAtLeastOnce(rule),
+      action,
+    });
   return html`<button onClick=${enabled ? switchOff : () => change(action(), t("The rule is saved."))}>${enabled ? t("Switch off") : t("Switch on")}</button>`;
 }
 
@@ -41,7 +62,7 @@ export function RulePage({ id, catalog }) {
       text: t("Its backlog and its dead letters are deleted too."),
       yes: t("Delete"),
       isDanger: true,
-      action: () => request("DELETE", path).then(() => location.assign(href(["rules"]))),
+      action: () => deleteRule(id).then(() => location.assign(href(["rules"]))),
     });
   const buttons = html`
     <a class="button" href=${href(["rules", "edit", id])}>${t("Change")}</a>
@@ -68,16 +89,18 @@ export function RulePage({ id, catalog }) {
       <p class="message"><a href=${href(["rules"])}>${t("All rules")}</a>${rule?.description && ` · ${rule.description}`}</p>
       <${State} of=${found} />
       <${Silent} silent=${found.meta?.silent} />
+      <${UnsavedRules} />
+      <${Warnings} warnings=${rule?.warnings} />
       ${
         rule &&
         html`
           <${Card} title=${t("Data flow")} actions=${may("operator") && html`<button onClick=${reset}>${t("Reset the counters")}</button>`}>
             <${Flow} rule=${rule} catalog=${catalog} />
           <//>
-          <${Card} title="SQL"><${Sql} sql=${rule.rawsql} /><${Warnings} warnings=${rule.warnings} /><//>
+          <${Card} title="SQL"><${Sql} sql=${rule.rawsql} /><//>
           ${
             withFallbacks(rule.actions).some((one) => one.params.$resource) &&
-            html`<${DeadLetters} path=${`${path}/dead_letters`} count=${actionTotal(rule, "dead_letters")} onDone=${found.reload} />`
+            html`<${DeadLetters} path=${`${path}/dead_letters`} count=${deadLetters(rule)} onDone=${found.reload} />`
           }
           <${Card} title=${t("Nodes")}><${Table} caption=${t("Nodes")} rows=${rule.metrics} columns=${columns} /><//>
         `

@@ -3,6 +3,7 @@
 import { html, visible } from "../../html.js";
 import { reported } from "../../reported.js";
 import { html as verbatim } from "../../vendor/preact.js";
+import { Completing } from "./completion.js";
 
 /** @typedef {{ line: number, column: number }} Position Both count from 1. */
 
@@ -20,16 +21,22 @@ const TOKEN = new RegExp(
 );
 
 /** @param {string} sql */
-const tokensOf = (sql) =>
+export const tokensOf = (sql) =>
   [...sql.matchAll(TOKEN)].map(({ 0: text, index, groups = {} }) => ({
     text,
     index,
     kind: Object.keys(groups).find((name) => groups[name]),
   }));
 
+/** The tokens without blanks and comments. @param {string} sql */
+export const wordsOf = (sql) => tokensOf(sql).filter(({ text, kind }) => text.trim() && kind !== "comment");
+
+/** @param {string} word */
+export const isKeyword = (word) => KEYWORDS.split("|").includes(word.toLowerCase());
+
 /** The first topic behind FROM. @param {string} sql */
 export function firstTopic(sql) {
-  const tokens = tokensOf(sql).filter(({ text, kind }) => text.trim() && kind !== "comment");
+  const tokens = wordsOf(sql);
   const from = tokens.findIndex(({ text, kind }) => kind === "keyword" && text.toLowerCase() === "from");
   return from < 0 ? undefined : tokens[from + 1]?.text.replace(/^["']|["']$/g, "");
 }
@@ -59,13 +66,28 @@ function Lines({ sql, error }) {
 /** @param {{ sql: string }} props */
 export const Sql = ({ sql }) => html`<div class="sql code"><div><${Lines} sql=${visible(sql)} /></div></div>`;
 
-/** @param {{ sql: string, error?: Position, area: unknown, onChange: (sql: string) => void }} props `area` gets the element. */
-export const SqlEditor = ({ sql, error, area, onChange }) => html`
-  <div class="sql code">
+/** The place of the token at an index, as the coloured text shows it. @param {import("./completion.js").TextField} area @param {number} at */
+function placeOf(area, at) {
+  const lines = area.value.slice(0, at).split("\n");
+  const line = area.previousElementSibling?.children[lines.length - 1] ?? area;
+  let left = lines.at(-1)?.length ?? 0;
+  const token = [...line.children].find((one) => {
+    left -= one.textContent?.length ?? 0;
+    return left < 0;
+  });
+  return (token ?? line).getBoundingClientRect();
+}
+
+/**
+ * @param {{ sql: string, error?: Position, area: unknown, suggest: import("./completion.js").Suggest,
+ *   onChange: (sql: string) => void }} props `area` gets the element.
+ */
+export const SqlEditor = ({ sql, error, area, suggest, onChange }) => html`
+  <${Completing} suggest=${suggest} placeOf=${placeOf}><div class="sql code">
     <div aria-hidden="true"><${Lines} sql=${sql} error=${error} /></div>
     <textarea ref=${area} name="rawsql" aria-label="SQL" aria-invalid=${Boolean(error)} required rows="9" spellcheck=${false}
       autocapitalize="off" value=${sql} onInput=${(/** @type {{ currentTarget: HTMLTextAreaElement }} */ event) => onChange(event.currentTarget.value)}></textarea>
-  </div>
+  </div><//>
 `;
 
 /** @param {{ warnings?: string[] }} props */

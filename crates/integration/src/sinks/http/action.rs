@@ -159,6 +159,12 @@ impl Encoder for Templates {
         Arc::new(Completing { head: self.constant.clone(), complete: Head::complete, http })
     }
 
+    fn details(&self, data: &[u8]) -> serde_json::Value {
+        let mut request = Vec::new();
+        self.constant.complete(data, &mut request);
+        super::request::Request::parse(&request).map(|request| request.details()).unwrap_or_default()
+    }
+
     fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         self.head.begin(out);
         self.path.render(result, out)?;

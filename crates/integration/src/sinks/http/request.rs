@@ -152,6 +152,18 @@ impl<'a> Request<'a> {
         Some(Request { flags: *flags, method, target, rest })
     }
 
+    /// The query and the headers, by their names.
+    pub fn details(&self) -> serde_json::Value {
+        let pairs = |text: &str, between: &str, within: &str| -> serde_json::Value {
+            let parts = text.split(between).filter(|part| !part.is_empty());
+            parts.map(|part| part.split_once(within).unwrap_or((part, ""))).collect()
+        };
+        let head = &self.rest[..self.rest.len() - self.body().len()];
+        let (target, head) = (String::from_utf8_lossy(self.target), String::from_utf8_lossy(head));
+        let query = target.split_once('?').unwrap_or_default().1;
+        serde_json::json!({"query": pairs(query, "&", "="), "headers": pairs(&head, "\r\n", ": ")})
+    }
+
     pub fn body(&self) -> &'a [u8] {
         self.rest.windows(4).position(|bytes| bytes == b"\r\n\r\n").map_or(&[], |at| &self.rest[at + 4..])
     }

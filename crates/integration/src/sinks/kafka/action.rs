@@ -147,6 +147,13 @@ impl Encoder for Produce {
         self.headers.write(result, origin, &mut parts)
     }
 
+    fn details(&self, data: &[u8]) -> serde_json::Value {
+        let Some(record) = super::producing::decode(data, 0) else { return serde_json::Value::Null };
+        let headers: serde_json::Value =
+            record.headers.map(|(name, value)| (name, String::from_utf8_lossy(value))).collect();
+        serde_json::json!({"key": record.key.map(String::from_utf8_lossy), "headers": headers})
+    }
+
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         self.cluster
             .clone()

@@ -148,6 +148,11 @@ fn compile(
 }
 
 impl Encoder for Forward {
+    fn details(&self, data: &[u8]) -> serde_json::Value {
+        let message = mqtt::message::decode(data).ok();
+        message.map(|it| serde_json::json!({"qos": it.qos as u8, "retain": it.retain})).unwrap_or_default()
+    }
+
     fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let original = origin.message.as_ref();
         match &self.topic {

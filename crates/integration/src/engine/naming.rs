@@ -1,0 +1,60 @@
+//! The words by which alarms name a rule and its actions. A generated id tells an operator nothing.
+
+use crate::catalog;
+use crate::definition::{Action, Rule};
+use crate::delivery::Subject;
+
+const DESCRIPTION_CHARS_MAX: usize = 60;
+
+/// Such as `action 2 (Data to Redis, cache) of rule readings`. An id that the author has chosen replaces the position.
+pub(super) fn of_action(rule: &Rule, action: &Action) -> Subject {
+    let name =
+        position(&rule.actions, &action.id).filter(|_| !action.has_own_name()).unwrap_or(action.id.clone());
+    let kind = catalog::action_type(&action.name).map_or(&*action.name, |kind| kind.title[0]);
+    let resource = action.resource().unwrap_or_default();
+    let title = format!("action {name} ({kind}, {resource}) of rule {}", name_of(rule));
+    Subject { rule: rule.id.clone(), title }
+}
+
+/// A generated id is followed by the description.
+fn name_of(rule: &Rule) -> String {
+    let description: String =
+        rule.description.chars().take_while(|it| !it.is_control()).take(DESCRIPTION_CHARS_MAX).collect();
+    if rule.id.starts_with("rule:") && !description.is_empty() {
+        format!("{} \"{description}\"", rule.id)
+    } else {
+        rule.id.clone()
+    }
+}
+
+/// `2.1` is the first fallback of the second action.
+fn position(actions: &[Action], id: &str) -> Option<String> {
+    actions.iter().zip(1..).find_map(|(action, number)| {
+        if action.id == id {
+            return Some(format!("{number}"));
+        }
+        Some(format!("{number}.{}", position(&action.fallbacks, id)?))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_title_has_the_words_of_the_author_and_no_generated_id_of_an_action() {
+        let action = |id: &str, fallbacks| {
+            let params = serde_json::from_str(r#"{"$resource": "db"}"#).unwrap();
+            Action { id: id.into(), name: "data_to_redis".into(), params, fallbacks }
+        };
+        let actions = vec![action("store", vec![]), action("", vec![action("", vec![])])];
+        let mut rule =
+            Rule { id: "rule:1f".into(), description: "Ovens\nand more".into(), actions, ..Rule::default() };
+        rule.name_actions(None);
+        assert_eq!(
+            Vec::from_iter(rule.all_actions().map(|action| of_action(&rule, action).title)),
+            ["store", "2", "2.1"]
+                .map(|name| format!("action {name} (Data to Redis, db) of rule rule:1f \"Ovens\""))
+        );
+    }
+}
