@@ -1,6 +1,7 @@
 //! Rules and resources of the real program, by the HTTP API and `emqx_ctl`.
 
 mod administration;
+pub mod bad_records;
 mod buffers;
 mod changes;
 mod editing;

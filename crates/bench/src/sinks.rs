@@ -1,5 +1,6 @@
 //! Measures sinks with real servers: their cost, their rate, and their recovery from faults. `docs/benchmarks/sinks.md` has the method.
 
+mod bad_devices;
 mod faults;
 mod publishers;
 mod rates;
@@ -22,4 +23,5 @@ pub(crate) const PARTS: &[(&str, Part)] = &[
     ("outage", faults::outage),
     ("return", faults::returns),
     ("fail-over", faults::fail_over),
+    ("bad-devices", bad_devices::delay),
 ];

@@ -20,6 +20,13 @@ pub use api::{Api, Reply, query};
 /// Longest wait for the body of a refusal. It is read only to keep the connection.
 const DRAIN_LIMIT: Duration = Duration::from_millis(100);
 
+const TIME_OUT: &str = "gave no answer within";
+
+/// True if a request has ended with this cause because its time was over.
+pub fn is_time_out(cause: &str) -> bool {
+    cause.contains(TIME_OUT)
+}
+
 pub struct Client {
     pool: Pool,
     /// Index of the address of the host that new connections try first. A failure moves it on.
@@ -54,8 +61,7 @@ impl Client {
         let _permit = self.permits.acquire().await;
         let first_address = self.first_address.load(Ordering::Relaxed);
         let answer = timeout(self.limits.answer, self.send_on_any(request)).await;
-        let answer =
-            answer.unwrap_or_else(|_| Err(format!("gave no answer within {:?}", self.limits.answer)));
+        let answer = answer.unwrap_or_else(|_| Err(format!("{TIME_OUT} {:?}", self.limits.answer)));
         if answer.is_err() {
             // The name may have another address by now, or several.
             self.pool.close_idle();

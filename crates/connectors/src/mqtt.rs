@@ -3,6 +3,7 @@
 //!
 //! `session.rs` and its two directions have the protocol, without sockets or a clock. `driver.rs` has the connection.
 
+mod denials;
 mod driver;
 mod identifiers;
 mod incoming;

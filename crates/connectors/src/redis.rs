@@ -27,6 +27,7 @@ use crate::server::Server;
 use errors::{SERVER_ERRORS, shortened};
 use slots::{named_by, slot};
 
+pub use errors::is_denial;
 pub use redis::Value;
 pub use writer::{Writer, WriterOptions};
 

@@ -16,3 +16,4 @@ pub mod rabbit;
 pub mod redis;
 mod servers;
 pub mod sql;
+mod witness;

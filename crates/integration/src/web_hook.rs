@@ -64,8 +64,9 @@ impl Setup {
         } else {
             Storage::Memory
         };
+        let ttl = settings.request_ttl.filter(|ttl| !ttl.is_zero());
         let options =
-            QueueOptions { storage, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
+            QueueOptions { storage, ttl, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
         Ok(Some(Setup { bodies, sink: Arc::new(sink::open(settings)?), options }))
     }
 }

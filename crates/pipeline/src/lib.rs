@@ -1,10 +1,11 @@
-//! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039).
+//! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039, 0066).
 //!
 //! Its driver pushes records, calls [`Pipeline::advance`], sends the batches of the [`Effects`], and returns each batch with its outcomes.
 //! A [`Consumer`] is such a driver for the records of a buffer in the Raft log, and is a pure machine too.
 
 #![forbid(unsafe_code)]
 
+mod blame;
 mod consumer;
 mod dead_letters;
 pub mod format;

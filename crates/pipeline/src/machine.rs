@@ -1,16 +1,19 @@
 //! The steps of a record: buffer, batch, attempt, and its end.
 
+mod outcomes;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
 use mqtt::{Epoch, Now};
 
+use crate::blame::Blame;
 use crate::dead_letters::{DeadLetter, DeadLetters};
-use crate::health::{Health, STRIKES_MAX, Suspicion};
+use crate::health::Health;
 use crate::options::{Capacity, Options, Order, SinkLimits};
-use crate::record::{Outcome, Record, Time};
+use crate::record::{Record, Time};
 use crate::stats::Stats;
-use crate::streams::{Phase, STREAM_BYTES, Stream, Streams};
+use crate::streams::{Phase, STREAM_BYTES, Stream, StreamId, Streams};
 use crate::turns::{Traffic, Turns};
 
 /// Only a batch of one record has more data.
@@ -20,6 +23,7 @@ const TIME_TO_SEND_MS: u64 = 10_000;
 /// The cause of a drop that makes room.
 pub const BUFFER_FULL: &str = "the buffer is full";
 const EXPIRED: &str = "the time to live is over";
+const SKIPPED: &str = "skipped by an operator";
 
 /// The records of one action on their way to its sink.
 pub struct Pipeline {
@@ -28,22 +32,25 @@ pub struct Pipeline {
     /// Limits with other lanes. They apply when no batch is in flight.
     next_limits: Option<SinkLimits>,
     streams: Streams,
-    /// By lane.
+    /// By slot.
     flights: BTreeMap<usize, Flight>,
     /// The number of the held record whose copy is in flight. It is the only batch then.
-    probe: Option<u64>,
+    trial: Option<u64>,
     /// Number and weight of the records that wait or are in flight.
     count: u64,
     weight: u64,
-    /// Bytes that even a full window takes, see [`Pipeline::room`].
-    extra_room: u64,
+    /// The number of the record that an operator has given up.
+    skipped: Option<u64>,
     health: Health,
+    blame: Blame,
     dead: DeadLetters,
     pub stats: Stats,
     pub turns: Turns,
 }
 
 struct Flight {
+    /// The stream of the first record.
+    stream: StreamId,
     numbers: Vec<u64>,
     sent: Now,
     oldest: Epoch,
@@ -54,7 +61,16 @@ struct Flight {
 #[derive(Debug)]
 pub struct Batch {
     pub lane: usize,
+    /// No two batches in flight have the same. It is the lane, except for a parked key, which goes beside its lane.
+    pub slot: usize,
     pub records: Vec<Record>,
+}
+
+impl Batch {
+    /// A batch without records asks whether the receiver could take a good record now. [`crate::Outcome::Delivered`] means yes.
+    pub fn is_probe(&self) -> bool {
+        self.records.is_empty()
+    }
 }
 
 /// The work for the driver.
@@ -76,11 +92,12 @@ impl Pipeline {
             next_limits: None,
             streams: Streams::default(),
             flights: BTreeMap::new(),
-            probe: None,
+            trial: None,
             count: 0,
             weight: 0,
-            extra_room: 0,
+            skipped: None,
             health: Health::new(seed),
+            blame: Blame::default(),
             dead: DeadLetters::default(),
             stats: Stats::default(),
             turns: Turns::default(),
@@ -104,7 +121,6 @@ impl Pipeline {
 
     /// Takes a record. Its number is higher than those of all records that the machine has.
     pub fn push(&mut self, number: u64, record: Record, time: Time, out: &mut Effects) {
-        self.extra_room = self.extra_room.saturating_sub(Pipeline::room_for(&record));
         self.count += 1;
         self.weight += record.weight();
         if matches!(self.options.capacity, Capacity::Buffer(max) if record.weight() + STREAM_BYTES > max) {
@@ -117,10 +133,16 @@ impl Pipeline {
     }
 
     fn enqueue(&mut self, number: u64, record: Record, time: Time) {
+        self.enqueue_in(self.limits.stream_of(&record), number, record, time);
+    }
+
+    fn enqueue_in(&mut self, id: StreamId, number: u64, record: Record, time: Time) {
         let (size, batch_ms) = (self.batch_size(), self.options.batch_ms);
-        self.streams.edit(self.limits.stream_of(&record), |stream| {
+        let goes_alone = self.limits.order == Order::ByKey && self.blame.is_known(record.key);
+        self.streams.edit(id, |stream| {
             stream.insert(number, record);
             match stream.phase {
+                Phase::Empty if goes_alone => stream.phase = Phase::Retrying(time.now),
                 Phase::Empty => stream.phase = Phase::Fresh(due(stream, size, batch_ms, time)),
                 Phase::Fresh(at) if is_full(stream, size) => stream.phase = Phase::Fresh(at.min(time.now)),
                 _ => {}
@@ -133,6 +155,8 @@ impl Pipeline {
         if let Some(ttl_ms) = self.options.ttl_ms {
             self.drop_while(|_, (_, oldest)| time.age(oldest) >= ttl_ms, EXPIRED, out);
         }
+        self.reject_skipped(time, out);
+        self.blame.sweep(time.now);
         self.take_turns(time, out);
         if let Some(limits) = self.next_limits.take_if(|_| self.flights.is_empty()) {
             self.limits = limits;
@@ -143,9 +167,19 @@ impl Pipeline {
             self.make_room(out);
         }
         while let Some((_, stream)) = self.next_batch(time.now).filter(|(due, _)| *due <= time.now) {
-            out.batches.push(self.start_batch(stream, time));
+            if !self.park_records(stream, time, out) {
+                out.batches.push(self.start_batch(stream, time));
+            }
         }
-        out.batches.extend(self.start_probe(time.now));
+        out.batches.extend(self.start_trial(time.now));
+        if self.probe_at().is_some_and(|at| at <= time.now) {
+            self.health.begin_probe(time.now);
+            out.batches.push(Batch { lane: 0, slot: usize::MAX, records: Vec::new() });
+        }
+    }
+
+    fn probe_at(&self) -> Option<Now> {
+        self.health.probe_at().filter(|_| self.count > 0)
     }
 
     fn take_turns(&mut self, time: Time, out: &mut Effects) {
@@ -168,18 +202,17 @@ impl Pipeline {
         self.options.ttl_ms.map(|ttl_ms| ttl_ms - (ttl_ms / 2).min(TIME_TO_SEND_MS))
     }
 
-    fn start_probe(&mut self, now: Now) -> Option<Batch> {
+    fn start_trial(&mut self, now: Now) -> Option<Batch> {
         // During an outage the retries of other records try the receiver.
         if !self.flights.is_empty() || (self.health.is_down() && self.count > self.turns.held_count()) {
             return None;
         }
-        let (number, record) = self.turns.take_probe(now)?;
-        let lane =
-            if self.limits.order == Order::ByLane { self.limits.stream_of(&record) as usize } else { 0 };
-        self.flights
-            .insert(lane, Flight { numbers: Vec::new(), sent: now, oldest: record.created, is_retry: false });
-        self.probe = Some(number);
-        Some(Batch { lane, records: vec![record] })
+        let (number, record) = self.turns.take_trial(now)?;
+        let lane = if self.limits.order == Order::ByLane { self.limits.lane_of(&record) } else { 0 };
+        let (stream, oldest) = (self.limits.stream_of(&record), record.created);
+        self.flights.insert(lane, Flight { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
+        self.trial = Some(number);
+        Some(Batch { lane, slot: lane, records: vec![record] })
     }
 
     /// It does not cover the wait for a stuck buffer. The drivers advance each second while they have records.
@@ -187,32 +220,58 @@ impl Pipeline {
         let expiry =
             self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.oldest_waiting()?.1, ttl_ms)));
         let overdue = self.held_ms_max().and_then(|ms| Some(time.when_aged(&self.turns.oldest()?.1, ms)));
-        [expiry, overdue, self.next_batch(time.now).map(|(due, _)| due)].into_iter().flatten().min()
+        [expiry, overdue, self.probe_at(), self.next_batch(time.now).map(|(due, _)| due)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn batch_size(&self) -> usize {
         self.options.batch_size.min(self.limits.batch_max).max(1)
     }
 
-    /// The time and the first stream of the next batch, if a lane is free.
-    fn next_batch(&self, now: Now) -> Option<(Now, u64)> {
-        if self.flights.len() >= self.limits.lanes || self.next_limits.is_some() || self.probe.is_some() {
+    /// The time and the first stream of the next batch, if a slot is free.
+    fn next_batch(&self, now: Now) -> Option<(Now, StreamId)> {
+        if self.next_limits.is_some() || self.trial.is_some() {
             return None;
         }
-        let (mut fresh, mut retry) =
-            (self.streams.fresh.first().copied(), self.streams.retrying.first().copied());
+        let (lanes, streams) = (self.limits.lanes, &self.streams);
+        let parked_flights = self.flights.range(lanes..).count();
+        let has_lane = self.flights.len() - parked_flights < lanes;
+        let [mut fresh, mut retry] =
+            [&streams.fresh, &streams.retrying].map(|all| all.first().copied().filter(|_| has_lane));
+        let parked = streams.parked.first().copied().filter(|_| parked_flights < lanes.div_ceil(2));
         if self.limits.order == Order::ByKey {
-            if self.streams.fresh.len() >= self.batch_size() {
+            if streams.fresh.len() >= self.batch_size() {
                 fresh = fresh.map(|(due, stream)| (due.min(now), stream));
             }
             // Records that make the receiver hang must leave lanes to the others.
             let retries = || self.flights.values().filter(|flight| flight.is_retry).count();
-            retry = retry.filter(|_| retries() < self.limits.lanes.div_ceil(2));
+            retry = retry.filter(|_| retries() < lanes.div_ceil(2));
         }
-        fresh.into_iter().chain(retry).min().map(|(due, stream)| (due.max(self.health.allows_at()), stream))
+        let (first_at, retry_at) = (self.health.allows_first_attempt_at(), self.health.allows_retry_at());
+        let candidates = [(fresh, first_at), (retry, retry_at), (parked, retry_at)].into_iter();
+        let timed = candidates
+            .filter_map(|(next, allowed)| next.map(|(due, id)| (due.max(allowed).max(now), due, id)));
+        timed.min().map(|(at, _, id)| (at, id))
     }
 
-    fn start_batch(&mut self, first: u64, time: Time) -> Batch {
+    /// Moves the records of parked and known keys out of the next batch of a lane.
+    fn park_records(&mut self, lane: StreamId, time: Time, out: &mut Effects) -> bool {
+        let is_lane = self.limits.order == Order::ByLane && matches!(lane, StreamId::Main(_));
+        if !is_lane || (self.blame.is_empty() && !self.streams.has_parked_keys()) {
+            return false;
+        }
+        let records = self.streams.take_parked(lane, self.batch_size(), |key| self.blame.is_known(key));
+        let has_moved = !records.is_empty();
+        for (number, record) in records {
+            self.enqueue_in(StreamId::Parked(record.key), number, record, time);
+        }
+        self.make_room(out);
+        has_moved
+    }
+
+    fn start_batch(&mut self, first: StreamId, time: Time) -> Batch {
         let (size, order) = (self.batch_size(), self.limits.order);
         let (mut numbers, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Moves the first record of a stream into the batch, if it fits.
@@ -240,114 +299,44 @@ impl Pipeline {
                 .is_some()
             {}
         }
-        let lane = match order {
-            Order::ByLane => first as usize,
-            Order::ByKey => self.flights.keys().enumerate().take_while(|(free, busy)| free == *busy).count(),
+        let free_slot = |from| {
+            (from..).zip(self.flights.range(from..)).take_while(|(free, (busy, _))| free == *busy).count()
+                + from
+        };
+        let (lane, slot) = match (order, first) {
+            (Order::ByLane, StreamId::Main(lane)) => (lane as usize, lane as usize),
+            (Order::ByLane, StreamId::Parked(_)) => {
+                (self.limits.lane_of(&records[0]), free_slot(self.limits.lanes))
+            }
+            (Order::ByKey, _) => (free_slot(0), free_slot(0)),
         };
         let oldest = records.iter().map(|record| record.created).min().unwrap_or(time.epoch);
-        self.flights.insert(lane, Flight { numbers, sent: time.now, oldest, is_retry });
-        self.health.note_batch(self.limits.lanes, time.now);
-        Batch { lane, records }
+        self.flights.insert(slot, Flight { stream: first, numbers, sent: time.now, oldest, is_retry });
+        self.health.note_batch(self.limits.lanes, is_retry || slot >= self.limits.lanes, time.now);
+        Batch { lane, slot, records }
     }
 
-    /// Ends an attempt. There is an outcome for each record; missing ones are [`Outcome::Skipped`].
-    pub fn complete(&mut self, batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
-        let Some(Flight { numbers, sent, .. }) = self.flights.remove(&batch.lane) else { return };
-        if let Some(number) = self.probe.take() {
-            if self.turns.end_probe(number, outcomes.first().unwrap_or(&Outcome::Skipped), time.now) {
-                self.health.note_answer();
-            }
-            return;
-        }
-        let size = numbers.len();
-        outcomes.resize(size, Outcome::Skipped);
-        if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
-            // Without a back-off such a sink would be called in a busy loop.
-            outcomes[0] = Outcome::Retry("the sink has made no attempt".into());
-        }
-        // The streams are set aside, so that one of them and the machine can be changed together.
-        let mut streams = std::mem::take(&mut self.streams);
-        let mut results = numbers.into_iter().zip(batch.records).zip(outcomes).peekable();
-        let per_stream = if self.limits.order == Order::ByLane { size } else { 1 };
-        while let Some(((_, record), _)) = results.peek() {
-            streams.edit(self.limits.stream_of(record), |stream| {
-                let attempt = Attempt { size, sent, time };
-                stream.batch_max = stream.batch_max.map(|max| 2 * max).filter(|max| *max < self.batch_size());
-                for ((number, record), outcome) in results.by_ref().take(per_stream) {
-                    let outcome = self.attribute(stream, number, outcome, attempt);
-                    self.apply(stream, (number, record), outcome, attempt, out);
-                }
-                if stream.phase == Phase::InFlight {
-                    stream.phase = Phase::Fresh(due(stream, self.batch_size(), self.options.batch_ms, time));
-                }
-            });
-        }
-        self.streams = streams;
-        self.make_room(out);
+    /// Has the oldest record rejected with the next advance, or after its attempt if that fails. Returns false if there is none.
+    pub fn skip_oldest(&mut self) -> bool {
+        let in_flight = self.flights.values().flat_map(|flight| flight.numbers.iter().copied());
+        let oldest = in_flight.chain(self.oldest_waiting().map(|(number, _)| *number)).min();
+        self.skipped = oldest;
+        oldest.is_some()
     }
 
-    /// Turns a failure into a rejection if the record is known to be its cause, and narrows the search otherwise.
-    fn attribute(&mut self, stream: &mut Stream, number: u64, outcome: Outcome, attempt: Attempt) -> Outcome {
-        if matches!(outcome, Outcome::BatchRejected(_) | Outcome::Failed(_)) {
-            stream.batch_max = Some(attempt.size.div_ceil(2)).filter(|_| self.limits.order == Order::ByLane);
-        }
-        match outcome {
-            Outcome::BatchRejected(cause) if attempt.size == 1 => Outcome::Rejected(cause),
-            Outcome::Failed(cause) if attempt.size == 1 => {
-                stream.suspicion = self.health.judge(stream.suspicion, number);
-                self.extra_room = if self.health.is_down() { 0 } else { self.options.capacity.bytes() / 16 };
-                if stream.suspicion.strikes < STRIKES_MAX {
-                    Outcome::Failed(cause)
-                } else {
-                    Outcome::Rejected(cause)
-                }
-            }
-            other => other,
-        }
-    }
-
-    fn apply(
-        &mut self,
-        stream: &mut Stream,
-        (number, record): (u64, Record),
-        outcome: Outcome,
-        attempt: Attempt,
-        out: &mut Effects,
-    ) {
-        let time = attempt.time;
-        match outcome {
-            Outcome::Delivered => {
-                self.health.note_delivery(stream.failures);
-                self.stats.count_delivery(time.age(&record), time.epoch);
-                self.finish(number, &record, out);
-            }
-            Outcome::Rejected(cause) => {
-                self.health.note_answer();
-                self.finish(number, &record, out);
-                self.reject(record, cause, time, out);
-            }
-            Outcome::Retry(cause) | Outcome::Failed(cause) => {
-                self.stats.retried += 1;
-                self.stats.note_error(cause, time.epoch);
-                if stream.phase == Phase::InFlight {
-                    self.health.note_failure(stream.failures, time.now);
-                    stream.failures = stream.failures.saturating_add(1);
-                    // The wait for a time-out is part of the back-off.
-                    let due = attempt.sent.plus(self.health.back_off_ms(stream.failures));
-                    stream.phase = Phase::Retrying(due.max(time.now));
-                }
-                return stream.insert(number, record);
-            }
-            Outcome::BatchRejected(_) => {
-                self.health.note_answer();
-                stream.phase = Phase::Retrying(time.now);
-                return stream.insert(number, record);
-            }
-            Outcome::Skipped => return stream.insert(number, record),
-        }
-        // The back-off goes on if an earlier record of the batch has failed.
-        if stream.phase == Phase::InFlight {
-            (stream.failures, stream.suspicion) = (0, Suspicion::default());
+    fn reject_skipped(&mut self, time: Time, out: &mut Effects) {
+        if self.skipped.is_some()
+            && self.oldest_waiting().map(|(number, _)| *number) == self.skipped
+            && let Some((number, record)) = self.pop_oldest()
+        {
+            let last_error = self.stats.last_error.clone();
+            let cause = last_error
+                .as_ref()
+                .map_or(SKIPPED.into(), |error| format!("{SKIPPED}; the last error was: {error}"));
+            self.finish(number, &record, out);
+            self.reject(record, cause, time, out);
+            self.stats.last_error = last_error;
+            self.health.restart_back_off();
         }
     }
 
@@ -425,6 +414,7 @@ impl Pipeline {
             records.push(record);
         }
         self.turns.rewind();
+        self.skipped = None;
         self.count -= records.len() as u64;
         self.weight -= records.iter().map(Record::weight).sum::<u64>();
         records
@@ -445,11 +435,13 @@ impl Pipeline {
         self.queued_bytes() + self.dead.bytes
     }
 
-    /// Free bytes of a window. The records behind a bad one may fill it, while only other keys can show that the receiver works. So
-    /// each of its failures admits another sixteenth, up to three windows in all.
+    /// Free bytes of a window. The records behind a failure of their key leave the window to the others, up to three windows in all.
     pub fn room(&self) -> u64 {
         let bytes = self.options.capacity.bytes();
-        (self.bytes() + self.extra_room).clamp(bytes, bytes.saturating_mul(3)).saturating_sub(self.bytes())
+        bytes
+            .saturating_add(self.streams.stuck_bytes)
+            .min(bytes.saturating_mul(3))
+            .saturating_sub(self.bytes())
     }
 
     /// The most room that a record takes.
@@ -476,14 +468,6 @@ impl Pipeline {
     pub fn take_dead_letters(&mut self) -> Vec<DeadLetter> {
         self.dead.take()
     }
-}
-
-/// A batch that has come back: its size, its start and its end.
-#[derive(Clone, Copy)]
-struct Attempt {
-    size: usize,
-    sent: Now,
-    time: Time,
 }
 
 fn is_full(stream: &Stream, batch_size: usize) -> bool {

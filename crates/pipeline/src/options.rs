@@ -1,6 +1,7 @@
 //! The settings of a pipeline, and the limits of its sink.
 
 use crate::record::Record;
+use crate::streams::StreamId;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -33,7 +34,7 @@ impl Capacity {
 /// The batches that a sink takes. The limits may change at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SinkLimits {
-    /// A pipeline has at most one batch in flight on each lane.
+    /// A pipeline has at most one batch in flight on each lane. Parked keys have up to half as many batches again.
     pub lanes: usize,
     /// Most records in a batch.
     pub batch_max: usize,
@@ -51,10 +52,14 @@ pub enum Order {
 }
 
 impl SinkLimits {
-    pub(crate) fn stream_of(self, record: &Record) -> u64 {
-        match self.order {
-            Order::ByLane => record.key % self.lanes as u64,
+    pub(crate) fn stream_of(self, record: &Record) -> StreamId {
+        StreamId::Main(match self.order {
+            Order::ByLane => self.lane_of(record) as u64,
             Order::ByKey => record.key,
-        }
+        })
+    }
+
+    pub(crate) fn lane_of(self, record: &Record) -> usize {
+        (record.key % self.lanes as u64) as usize
     }
 }

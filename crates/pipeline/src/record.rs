@@ -43,8 +43,12 @@ pub enum Outcome {
     Delivered,
     /// The receiver is away or busy. The record is repeated for as long as the buffer keeps it.
     Retry(String),
-    /// The fault may be that of the record. It is repeated, and rejected after ten failures while other records succeed.
+    /// The fault may be that of the record. It is repeated, and rejected after 20 s in which the receiver has passed its probes or has
+    /// taken other records.
     Failed(String),
+    /// The fault usually concerns all records, and no probe shows it: a missing table or privilege, or a lock. The record is repeated,
+    /// and rejected only after 20 s in which the receiver has taken other records.
+    Blocked(String),
     /// The receiver will never take this record.
     Rejected(String),
     /// The receiver will never take some record of this batch, and has taken none. The batch is halved.

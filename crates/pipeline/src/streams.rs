@@ -4,20 +4,33 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mqtt::Now;
 
-use crate::health::Suspicion;
+use crate::blame::Suspicion;
 use crate::record::Record;
 
 /// Memory of a stream with its entries in the indexes, whose nodes may be half empty.
-pub(crate) const STREAM_BYTES: u64 = 2 * (size_of::<Stream>() as u64 + 48);
+pub(crate) const STREAM_BYTES: u64 = 2 * (size_of::<Stream>() as u64 + 72);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StreamId {
+    /// A lane or a key, by the order of the sink.
+    Main(u64),
+    /// A key that has left its lane, so that the others go on. The stream has the oldest records of the key, and the lane may have more.
+    Parked(u64),
+}
 
 #[derive(Default)]
 pub(crate) struct Streams {
-    by_id: BTreeMap<u64, Stream>,
+    by_id: BTreeMap<StreamId, Stream>,
     /// The streams by the number of their first waiting record.
-    by_age: BTreeMap<u64, u64>,
+    by_age: BTreeMap<u64, StreamId>,
     /// The streams that wait for a first attempt, and for a later one, by the time when it is due.
-    pub fresh: BTreeSet<(Now, u64)>,
-    pub retrying: BTreeSet<(Now, u64)>,
+    pub fresh: BTreeSet<(Now, StreamId)>,
+    pub retrying: BTreeSet<(Now, StreamId)>,
+    /// The same for parked keys.
+    pub parked: BTreeSet<(Now, StreamId)>,
+    parked_keys: BTreeSet<u64>,
+    /// Memory of the records that wait behind a failure of their own key.
+    pub stuck_bytes: u64,
 }
 
 #[derive(Default)]
@@ -26,12 +39,17 @@ pub(crate) struct Stream {
     waiting: VecDeque<(u64, Record)>,
     /// Bytes of their data.
     pub data_bytes: usize,
+    weight: u64,
     pub phase: Phase,
     /// Failed attempts in a row.
     pub failures: u32,
-    pub suspicion: Suspicion,
+    /// It is the stream of a key, and its last attempt has failed.
+    pub is_stuck: bool,
+    pub suspicion: Option<Box<Suspicion>>,
     /// The size of the next batch during the search for a bad record.
     pub batch_max: Option<usize>,
+    /// That size does not grow before the record with this number has ended.
+    pub search_until: u64,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -45,14 +63,24 @@ pub(crate) enum Phase {
 
 impl Streams {
     /// Changes a stream, and updates the indexes. A stream exists only while it has records.
-    pub fn edit<T>(&mut self, id: u64, change: impl FnOnce(&mut Stream) -> T) -> T {
+    pub fn edit<T>(&mut self, id: StreamId, change: impl FnOnce(&mut Stream) -> T) -> T {
         let stream = self.by_id.entry(id).or_default();
         let (old_first, old_phase) = (stream.first_number(), stream.phase);
+        let stuck_bytes = |stream: &Stream| {
+            if stream.is_stuck || matches!(id, StreamId::Parked(_)) { stream.weight } else { 0 }
+        };
+        self.stuck_bytes -= stuck_bytes(stream);
         let result = change(stream);
+        self.stuck_bytes += stuck_bytes(stream);
         let (first, mut phase) = (stream.first_number(), stream.phase);
         if first.is_none() && phase != Phase::InFlight {
             phase = Phase::Empty;
             self.by_id.remove(&id);
+        }
+        match (id, phase) {
+            (StreamId::Main(_), _) => {}
+            (StreamId::Parked(key), Phase::Empty) => _ = self.parked_keys.remove(&key),
+            (StreamId::Parked(key), _) => _ = self.parked_keys.insert(key),
         }
         if first != old_first {
             if let Some(number) = old_first {
@@ -61,22 +89,51 @@ impl Streams {
             self.by_age.extend(first.map(|number| (number, id)));
         }
         if phase != old_phase {
-            if let Some((schedule, due)) = self.schedule(old_phase) {
+            if let Some((schedule, due)) = self.schedule(id, old_phase) {
                 schedule.remove(&(due, id));
             }
-            if let Some((schedule, due)) = self.schedule(phase) {
+            if let Some((schedule, due)) = self.schedule(id, phase) {
                 schedule.insert((due, id));
             }
         }
         result
     }
 
-    fn schedule(&mut self, phase: Phase) -> Option<(&mut BTreeSet<(Now, u64)>, Now)> {
+    fn schedule(&mut self, id: StreamId, phase: Phase) -> Option<(&mut BTreeSet<(Now, StreamId)>, Now)> {
         match phase {
+            Phase::Fresh(due) | Phase::Retrying(due) if matches!(id, StreamId::Parked(_)) => {
+                Some((&mut self.parked, due))
+            }
             Phase::Fresh(due) => Some((&mut self.fresh, due)),
             Phase::Retrying(due) => Some((&mut self.retrying, due)),
             Phase::Empty | Phase::InFlight => None,
         }
+    }
+
+    pub fn has_parked_keys(&self) -> bool {
+        !self.parked_keys.is_empty()
+    }
+
+    /// Takes the records of parked keys, and of the keys that pass a test, out of the next batch of a lane.
+    pub fn take_parked(
+        &mut self,
+        lane: StreamId,
+        batch_size: usize,
+        must_park: impl Fn(u64) -> bool,
+    ) -> Vec<(u64, Record)> {
+        let (keys, mut staying, mut leaving) =
+            (std::mem::take(&mut self.parked_keys), Vec::new(), Vec::new());
+        self.edit(lane, |stream| {
+            while staying.len() < stream.batch_max.unwrap_or(batch_size)
+                && let Some((number, record)) = stream.pop()
+            {
+                let leaves = keys.contains(&record.key) || must_park(record.key);
+                if leaves { &mut leaving } else { &mut staying }.push((number, record));
+            }
+            staying.into_iter().rev().for_each(|(number, record)| stream.insert(number, record));
+        });
+        self.parked_keys = keys;
+        leaving
     }
 
     pub fn oldest(&self) -> Option<&(u64, Record)> {
@@ -97,7 +154,7 @@ impl Streams {
         for (due, id) in self.fresh.clone() {
             self.edit(id, |stream| stream.phase = Phase::Fresh(due.min(now)));
         }
-        for (due, id) in self.retrying.clone() {
+        for (due, id) in Vec::from_iter(self.retrying.iter().chain(&self.parked).copied()) {
             self.edit(id, |stream| (stream.phase, stream.failures) = (Phase::Retrying(due.min(now)), 1));
         }
     }
@@ -112,13 +169,14 @@ impl Stream {
         self.waiting.front().map(|(_, record)| record)
     }
 
-    fn first_number(&self) -> Option<u64> {
+    pub fn first_number(&self) -> Option<u64> {
         self.waiting.front().map(|(number, _)| *number)
     }
 
     /// Adds a new record at the end, or one that has to be repeated at its old place.
     pub fn insert(&mut self, number: u64, record: Record) {
         self.data_bytes += record.data.len();
+        self.weight += record.weight();
         if self.waiting.capacity() == 0 {
             self.waiting.reserve_exact(1);
         }
@@ -133,6 +191,9 @@ impl Stream {
         if self.waiting.capacity() > 3 * self.waiting.len() {
             self.waiting.shrink_to(self.waiting.len() * 3 / 2);
         }
-        self.waiting.pop_front().inspect(|(_, record)| self.data_bytes -= record.data.len())
+        self.waiting.pop_front().inspect(|(_, record)| {
+            self.data_bytes -= record.data.len();
+            self.weight -= record.weight();
+        })
     }
 }

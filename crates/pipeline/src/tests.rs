@@ -1,5 +1,7 @@
 //! Single rules of the machine. `sim::delivery` checks its properties under faults.
 
+mod bad_records;
+
 use mqtt::{Epoch, Now};
 
 use crate::*;
@@ -39,7 +41,7 @@ impl Rig {
         );
     }
 
-    /// Runs for some milliseconds with a sink that answers at once. Returns the data of each batch.
+    /// Runs for some milliseconds with a sink that answers at once. A probe has no data. Returns the data of each other batch.
     fn run(&mut self, ms: u64, mut answer: impl FnMut(&str) -> Outcome) -> Vec<String> {
         let (end, mut sent) = (self.now + ms, Vec::new());
         while let Some(at) = self.machine.wake_at(self.time()).filter(|at| at.0 <= end) {
@@ -48,9 +50,9 @@ impl Rig {
             for batch in std::mem::take(&mut self.out.batches) {
                 let text: String =
                     batch.records.iter().map(|record| str::from_utf8(&record.data).unwrap()).collect();
-                let outcomes = vec![answer(&text); batch.records.len()];
+                let outcomes = vec![answer(&text); batch.records.len().max(1)];
+                sent.extend((!batch.is_probe()).then_some(text));
                 self.machine.complete(batch, outcomes, self.time(), &mut self.out);
-                sent.push(text);
             }
         }
         self.now = end;
@@ -107,15 +109,16 @@ fn an_outage_costs_a_few_attempts_however_many_keys_wait() {
 }
 
 #[test]
-fn a_record_that_always_fails_is_rejected_only_while_others_succeed() {
+fn a_blocked_record_is_rejected_only_while_others_succeed() {
     let mut rig = Rig::new(Order::ByKey, OPTIONS);
+    let answer = |batch: &str| if batch == "!" { Outcome::Blocked("404".into()) } else { Outcome::Delivered };
     rig.push(1, "!");
     rig.push(1, "behind");
-    rig.run(600_000, |batch| fail_if(batch == "!"));
+    rig.run(600_000, answer);
     assert_eq!(rig.machine.queued(), 2);
-    for _ in 0..51 {
+    for _ in 0..15 {
         rig.push(2, "other");
-        assert!(rig.run(1_000, |batch| fail_if(batch == "!")).concat().contains("other"));
+        assert!(rig.run(1_000, answer).concat().contains("other"));
     }
     assert_eq!((rig.machine.queued(), rig.machine.dead_letters().len()), (0, 1));
 }
@@ -254,7 +257,7 @@ fn records_behind_a_stuck_buffer_go_once_even_without_other_traffic() {
 }
 
 #[test]
-fn an_outage_ends_no_wait_and_an_early_probe_follows_again_in_its_turn() {
+fn an_outage_ends_no_wait_and_an_early_trial_follows_again_in_its_turn() {
     let mut rig = taking_turns(OPTIONS.capacity);
     [(1, "10"), (5, "20")].iter().for_each(|(key, data)| rig.push(*key, data));
     assert_eq!(rig.tick(140, &Outcome::Retry("away".into())), ["10"; 3]);

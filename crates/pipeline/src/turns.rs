@@ -11,10 +11,10 @@ use crate::record::{Outcome, Record, Time};
 const LATE_MS: u64 = 5_000;
 /// Time that the other buffers have once the receiver is known to work. It is twice their longest back-off.
 const TURN_MS: u64 = 10_000;
-/// The same time while they work off a backlog, and the longest pause between two probes.
+/// The same time while they work off a backlog, and the longest pause between two trials.
 const TURN_MS_MAX: u64 = 60_000;
 /// Time without an answer after which a copy of a held record tries the receiver.
-const PROBE_MS: u64 = 20_000;
+const TRIAL_MS: u64 = 20_000;
 /// A key whose turns leave more than so many records behind, several times in a row, is faster than turns can be.
 const BACKLOG_MAX: usize = 100;
 const BACKLOG_TURNS: u32 = 4;
@@ -58,8 +58,8 @@ struct Wait {
     oldest: u64,
     since: Now,
     answers: u64,
-    probe_at: Now,
-    /// The receiver has taken the record as a probe.
+    trial_at: Now,
+    /// The receiver has taken the record as a trial.
     is_delivered: bool,
     working: Option<Working>,
 }
@@ -87,7 +87,7 @@ pub(crate) struct Traffic {
 #[derive(Default)]
 pub(crate) struct Released {
     pub to_send: Vec<(u64, Record)>,
-    /// It has gone as a probe, and has now given up its turn.
+    /// It has gone as a trial, and has now given up its turn.
     pub delivered: Option<(u64, Record)>,
 }
 
@@ -254,8 +254,8 @@ impl Turns {
     fn watch(&mut self, traffic: Traffic, has_progress: bool, now: Now) {
         let Some(&(oldest, _)) = self.oldest() else { return self.wait = None };
         self.wait.take_if(|wait| wait.oldest != oldest);
-        let (answers, probe_at) = (traffic.answers, now.plus(PROBE_MS));
-        let new = Wait { oldest, since: now, answers, probe_at, is_delivered: false, working: None };
+        let (answers, trial_at) = (traffic.answers, now.plus(TRIAL_MS));
+        let new = Wait { oldest, since: now, answers, trial_at, is_delivered: false, working: None };
         let wait = self.wait.get_or_insert(new);
         if std::mem::replace(&mut wait.answers, answers) != answers && now.since(wait.since) >= LATE_MS {
             self.note_answer(now);
@@ -280,14 +280,14 @@ impl Turns {
     }
 
     /// A copy of the oldest held record, if it is time to try the receiver. The record stays, so it can still follow in its turn.
-    pub(crate) fn take_probe(&mut self, now: Now) -> Option<(u64, Record)> {
-        let wait = self.wait.as_mut().filter(|wait| wait.working.is_none() && now >= wait.probe_at)?;
-        wait.probe_at = now.plus(now.since(wait.since).min(TURN_MS_MAX));
+    pub(crate) fn take_trial(&mut self, now: Now) -> Option<(u64, Record)> {
+        let wait = self.wait.as_mut().filter(|wait| wait.working.is_none() && now >= wait.trial_at)?;
+        wait.trial_at = now.plus(now.since(wait.since).min(TURN_MS_MAX));
         self.oldest().cloned()
     }
 
-    /// Takes the outcome of a probe, and returns whether the receiver has answered.
-    pub(crate) fn end_probe(&mut self, number: u64, outcome: &Outcome, now: Now) -> bool {
+    /// Takes the outcome of a trial, and returns whether the receiver has answered.
+    pub(crate) fn end_trial(&mut self, number: u64, outcome: &Outcome, now: Now) -> bool {
         let is_delivered = *outcome == Outcome::Delivered;
         let is_answer = is_delivered || matches!(outcome, Outcome::Rejected(_) | Outcome::BatchRejected(_));
         // The record has to go again behind the earlier ones of its key in this pipeline.

@@ -29,7 +29,7 @@ struct Run {
     effects: Effects,
     disk: Option<Disk>,
     receiver: Receiver,
-    /// The attempts by their end and lane.
+    /// The attempts by their end and slot.
     attempts: BTreeMap<(u64, usize), (Batch, Vec<Outcome>)>,
     oracle: Oracle,
     keys: u64,
@@ -51,8 +51,9 @@ pub fn run(seed: u64, chaos: u64) -> Counts {
     }
     run.fault_at = None;
     run.set_condition(Condition::Healthy);
-    // Traffic goes on for a while, because only the success of other records exposes a bad one.
-    let (earlier, deadline) = (run.oracle.created(), run.now + RECOVERY);
+    // A bad record has to end without other traffic.
+    let deadline = run.now + RECOVERY;
+    run.publish_at = deadline;
     while run.oracle.first_open().is_some() || run.machine.queued() > 0 {
         assert!(
             run.now < deadline,
@@ -61,11 +62,6 @@ pub fn run(seed: u64, chaos: u64) -> Counts {
             run.options,
             run.limits
         );
-        if run.oracle.first_open().is_none_or(|first| first >= earlier)
-            && run.machine.failing_since().is_none()
-        {
-            run.publish_at = run.publish_at.max(run.now + 1_000);
-        }
         run.step();
     }
     assert_eq!(run.machine.bytes(), 0, "an empty pipeline has no memory");
@@ -99,7 +95,7 @@ impl Run {
             attempts: BTreeMap::new(),
             oracle: Oracle::default(),
             keys,
-            poison_left: if keys > 3 { rng.random_range(0..3) } else { 0 },
+            poison_left: rng.random_range(0..3),
             publish_at: 0,
             fault_at: Some(0),
             rng,
@@ -161,30 +157,35 @@ impl Run {
             disk.finish(finished, self.now);
         }
         for batch in batches {
+            if batch.is_probe() {
+                let (took, outcome) = self.receiver.probe();
+                self.attempts.insert((self.now + took, batch.slot), (batch, vec![outcome]));
+                continue;
+            }
             assert!(
                 batch.records.len() <= self.options.batch_size.min(self.limits.batch_max),
                 "a batch is too large"
             );
             assert!(
-                batch.lane < self.limits.lanes && self.attempts.keys().all(|key| key.1 != batch.lane),
+                batch.lane < self.limits.lanes && self.attempts.keys().all(|key| key.1 != batch.slot),
                 "a lane is not free"
             );
             let (took, outcomes) = self.receiver.attempt(&batch.records, &mut self.rng, &mut self.oracle);
-            self.attempts.insert((self.now + took, batch.lane), (batch, outcomes));
+            self.attempts.insert((self.now + took, batch.slot), (batch, outcomes));
         }
     }
 
     fn publish(&mut self) {
-        let (time, is_chaos) = (self.time(), self.fault_at.is_some());
+        let time = self.time();
         self.publish_at = self.now + self.rng.random_range(1..500);
         for _ in 0..pick(&mut self.rng, [1, 1, 2, 20]) {
             let kind = match self.rng.random_range(0..500) {
-                0 if is_chaos && self.poison_left > 0 => Kind::Poison,
+                0 if self.poison_left > 0 => Kind::Poison,
                 1..5 => Kind::Invalid,
                 _ => Kind::Good,
             };
             self.poison_left -= u32::from(kind == Kind::Poison);
-            let key = self.rng.random_range(0..if is_chaos { self.keys } else { 64 });
+            let key = self.rng.random_range(0..self.keys);
             let (number, record) = self.oracle.create(key, kind, self.rng.random_range(8..300), time.epoch);
             let Some(disk) = &mut self.disk else {
                 self.machine.push(number, record, time, &mut self.effects);
@@ -209,8 +210,7 @@ impl Run {
                 self.machine = Pipeline::new(self.options, self.limits, self.rng.random());
             }
             (1, _) => {
-                // With one lane no other record could succeed beside a bad one.
-                let lanes = self.rng.random_range(if self.keys > 3 { 6 } else { 1 }..10);
+                let lanes = self.rng.random_range(1..10);
                 self.limits = SinkLimits { lanes, batch_max: pick(&mut self.rng, [2, 100]), ..self.limits };
                 self.machine.set_limits(self.limits);
                 self.machine.configure(self.options, self.time(), &mut self.effects);

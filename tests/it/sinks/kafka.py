@@ -4,6 +4,8 @@ The front adds TLS, SASL, a limit of size, and the check of sequence numbers. A 
 
 Usage: kafka.py PORT [tls] [sasl]
 
+The topic `kind-missing` does not exist.
+
 It writes the address of the mock to the file `mock`, and a line for each stored batch to standard output. These files change it:
     down     ends each connection
     lose     loses the answer to the next stored batch, and is removed
@@ -25,6 +27,7 @@ from struct import pack, unpack_from
 
 PRODUCE, METADATA, FIND_COORDINATOR, SASL_HANDSHAKE, API_VERSIONS, SASL_AUTHENTICATE = 0, 3, 10, 17, 18, 36
 UNKNOWN_ERROR, TOO_LARGE, UNSUPPORTED_VERSION, OUT_OF_ORDER, LOGIN_FAILED = -1, 10, 35, 45, 58
+UNKNOWN_TOPIC = 3
 USER, PASSWORD = b"joe", b"open sesame"
 HOST, PORT = "127.0.0.1", int(sys.argv[1])
 
@@ -40,6 +43,7 @@ def start_mock() -> int:
     library.rd_kafka_mock_cluster_bootstraps.restype = ctypes.c_char_p
     client = ctypes.c_void_p(library.rd_kafka_new(0, None, None, ctypes.c_size_t(0)))
     cluster = ctypes.c_void_p(library.rd_kafka_mock_cluster_new(client, 1))
+    library.rd_kafka_mock_topic_set_error(cluster, b"kind-missing", UNKNOWN_TOPIC)
     address = library.rd_kafka_mock_cluster_bootstraps(cluster).decode()
     Path("mock").write_text(address)
     return int(address.split(":")[1])

@@ -12,6 +12,7 @@ use super::story::Reading;
 use super::{AWKWARD, Example, Story, becomes, data, get, metric, resource_error, started};
 use crate::node::{Node, cluster, until, until_within};
 use crate::process::{Process, certificates, free_port, openssl};
+use crate::rules::bad_records::{gives_up_a_record, keeps_its_records};
 
 /// The mock takes 5 s for each, and may need several.
 const REBALANCES: Duration = Duration::from_secs(90);
@@ -132,6 +133,20 @@ fn the_example_survives_an_outage_a_hang_and_a_refusal() {
     data(&node, "DELETE rules/readings", Value::Null);
     data(&node, "DELETE resources/kafka", Value::Null);
     becomes(json!(false), || has_kafka_threads(&node).into());
+}
+
+#[test]
+fn a_missing_topic_makes_a_dead_letter_only_if_the_record_has_chosen_it() {
+    let (kafka, node) = (Kafka::start(&[]), started());
+    forward(&node, "chosen", kafka.config(json!({})), json!({"topic": "kind-${payload}"}));
+    forward(&node, "constant", kafka.config(json!({})), json!({"topic": "kind-missing"}));
+    let mut device = node.client("device");
+    device.publish("constant", "reading", 1);
+    device.publish("chosen", "known", 1);
+    becomes(json!(1), || metric(&node, "chosen", "success"));
+    device.publish("chosen", "missing", 1);
+    gives_up_a_record(&node, "chosen");
+    keeps_its_records(&node, "constant");
 }
 
 #[test]

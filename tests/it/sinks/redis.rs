@@ -6,6 +6,7 @@ use tempfile::TempDir;
 use super::{AWKWARD, Example, Story, becomes, data, metric, resource_error, started};
 use crate::node::Node;
 use crate::process::{Process, certificates, free_port, redis, wait_for};
+use crate::rules::bad_records::{gives_up_a_record, keeps_its_records};
 
 const CLIENTS: [&str; 4] = ["oven", "boiler", "fridge", "faulty"];
 
@@ -125,6 +126,25 @@ fn commands_wait_in_order_while_the_server_takes_no_writes() {
     story.refusal(&server, r#"{"celsius": 1}"#, "WRONGTYPE");
     server.run("DEL faulty");
     story.resend(&server);
+}
+
+#[test]
+fn an_unknown_error_makes_a_dead_letter_and_a_missing_privilege_makes_none() {
+    let (node, server) = (started(), Server::new(""));
+    server.ok("ACL SETUSER default -rpush");
+    let config = json!({"server": server.address(), "request_timeout": "60s"});
+    data(&node, "POST resources", json!({"id": "redis", "type": "backend_redis_single", "config": config}));
+    for (id, cmd) in [("odd", "EVAL return{err=ARGV[1]} 0 ${payload}"), ("denied", "RPUSH list ${payload}")] {
+        let actions = json!([{"name": "data_to_redis", "params": {"$resource": "redis", "cmd": cmd}}]);
+        data(
+            &node,
+            "POST rules",
+            json!({"id": id, "rawsql": format!("SELECT * FROM {id}"), "actions": actions}),
+        );
+        node.client("device").publish(id, "ODD reading", 1);
+    }
+    gives_up_a_record(&node, "odd");
+    keeps_its_records(&node, "denied");
 }
 
 #[test]

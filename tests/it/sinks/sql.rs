@@ -11,6 +11,7 @@ use super::story::Reading;
 use super::{becomes, data, metric};
 use crate::node::Node;
 use crate::process::wait_for;
+use crate::rules::bad_records::{gives_up_a_record, keeps_its_records};
 
 /// Not UTF-8, and an escape of `bytea`. In hexadecimal digits: `5c783431ff0027`.
 const BYTES: &[u8] = b"\\x41\xff\0'";
@@ -166,6 +167,38 @@ impl<'a> Resource<'a> {
         release();
         self.ends("waits", [12, 0]);
         assert_eq!(run("select count(distinct n) from waits"), "12");
+    }
+
+    /// Only a row that is the cause of its failures becomes a dead letter, and it needs no other traffic for that. `trigger` makes a
+    /// table refuse the rows that meet a condition.
+    fn blame_only_bad_rows(&self, run: impl Fn(&str) -> String, trigger: impl Fn(&str, &str) -> String) {
+        for table in ["one", "every", "missing"] {
+            self.rule(table, &format!("insert into t_{table} values (${{item}})"));
+        }
+        run("create table t_one (v int); create table t_every (v int)");
+        run(&trigger("t_one", "new.v < 0"));
+        self.publish("one", json!([1, -1, 2]));
+        self.publish("every", json!([1]));
+        self.ends("every", [1, 0]);
+        run(&trigger("t_every", "true"));
+        ["every", "missing"].into_iter().for_each(|id| self.publish(id, json!([2, 3])));
+
+        gives_up_a_record(self.node, "one");
+        self.ends("one", [2, 1]);
+        ["every", "missing"].into_iter().for_each(|id| keeps_its_records(self.node, id));
+        assert_eq!(run("select v from t_one order by v"), "1\n2", "a probe leaves no row");
+        run("drop table t_every; create table t_every (v int); create table t_missing (v int)");
+        self.ends("every", [3, 0]);
+        self.ends("missing", [2, 0]);
+    }
+
+    /// Sends one row through a new resource with the default time limit.
+    fn write_with_time_limit(&self, kind: &str, config: Value, id: &str, sql: &str) {
+        let config = with(config, json!({"request_timeout": "5s"}));
+        let resource =
+            data(self.node, "POST resources", json!({"type": kind, "config": config}))["id"].take();
+        Resource { id: resource, ..*self }.rule(id, sql);
+        self.publish(id, json!([1]));
     }
 
     /// Two lanes update the rows of `counts` in opposite orders. The procedure `meet` waits until both have locked their first.

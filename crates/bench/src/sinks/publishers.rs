@@ -38,8 +38,17 @@ struct Answers {
 impl Publishers {
     /// Connects to these nodes in turn. Blanks fill a reading up to `payload_bytes`.
     pub fn connect(cluster: &Cluster, nodes: &[usize], payload_bytes: usize) -> Fallible<Publishers> {
+        Publishers::connect_some(cluster, nodes, payload_bytes, PUBLISHERS)
+    }
+
+    pub fn connect_some(
+        cluster: &Cluster,
+        nodes: &[usize],
+        payload_bytes: usize,
+        count: u64,
+    ) -> Fallible<Publishers> {
         let mut connections = cluster.connections()?;
-        let places = (0..PUBLISHERS).zip(nodes.iter().cycle());
+        let places = (0..count).zip(nodes.iter().cycle());
         let specs: Vec<_> =
             places.map(|(n, node)| ClientSpec::clean(format!("publisher-{n}")).at(*node)).collect();
         let ids = connect_all(&mut connections, &specs, specs.len())?;
@@ -55,10 +64,11 @@ impl Publishers {
 
     /// Sends at least `count` messages, as many of each publisher. Returns their number when all are acknowledged.
     pub fn send(&mut self, count: u64) -> Fallible<u64> {
-        let (before, each) = (self.acknowledged(), count.div_ceil(PUBLISHERS));
+        let publishers = self.senders.len() as u64;
+        let (before, each) = (self.acknowledged(), count.div_ceil(publishers));
         let (end, mut events, mut heard_at) =
-            (before / PUBLISHERS + each, Events::with_capacity(256), Instant::now());
-        while self.acknowledged() < end * PUBLISHERS {
+            (before / publishers + each, Events::with_capacity(256), Instant::now());
+        while self.acknowledged() < end * publishers {
             for Sender { connection, message, sent } in &mut self.senders {
                 while *sent < end.min(self.answers.acknowledged[*connection] + WINDOW) {
                     let payload =
@@ -77,7 +87,7 @@ impl Publishers {
                 return Err(format!("after {acknowledged} messages: {why}").into());
             }
         }
-        Ok(each * PUBLISHERS)
+        Ok(each * publishers)
     }
 
     pub fn acknowledged(&self) -> u64 {

@@ -24,11 +24,16 @@ impl Probe {
     }
 
     pub async fn check(&self) -> Result<(), String> {
+        self.check_topics(&self.topics).await
+    }
+
+    /// The same for other topics.
+    pub async fn check_topics(&self, wanted: &[String]) -> Result<(), String> {
         let _permit = self.permits.acquire().await;
-        let topics = if self.topics.is_empty() { vec![ANY_TOPIC.to_owned()] } else { self.topics.clone() };
+        let topics = if wanted.is_empty() { vec![ANY_TOPIC.to_owned()] } else { wanted.to_vec() };
         let client = Client::new(self.cluster.config.clone(), self.cluster.log(), None, topics).await?;
         match client.started(self.cluster.request_timeout).await {
-            Start::Answered(_) if self.topics.is_empty() => Ok(()),
+            Start::Answered(_) if wanted.is_empty() => Ok(()),
             Start::Answered(found) => found,
             Start::Waiting | Start::Unreachable => Err(client.explain_silence()),
         }

@@ -50,8 +50,10 @@ pub enum Report {
     Delivered,
     /// The cluster is away or busy. It may have the message.
     Unavailable(String),
-    /// The cluster has answered with an error that may pass, such as a missing topic.
+    /// The cluster has answered with an error that may pass, such as a missing permission.
     Failed(String),
+    /// The topic does not exist, or cannot have this name.
+    NoTopic(String),
     /// The cluster will never take this message.
     Refused(String),
     /// The attempt has ended before this message.
@@ -186,6 +188,9 @@ impl Producer {
             )),
             Code::MessageTimedOut | Code::PurgeQueue | Code::PurgeInflight | Code::Fatal => {
                 Report::Unavailable(client.explain_silence())
+            }
+            Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::InvalidTopic => {
+                Report::NoTopic(format!("topic {topic}: {code}"))
             }
             _ if blames_a_message(code) => Report::Refused(format!("topic {topic}: {code}")),
             _ => Report::Failed(format!("topic {topic}: {code}")),

@@ -33,6 +33,9 @@ const OF_DOCUMENT: [i32; 18] = [
 const OF_SERVER: [i32; 16] =
     [6, 7, 24, 50, 89, 91, 133, 189, 262, 9_001, 10_107, 11_600, 11_602, 13_435, 13_436, 14_031];
 
+/// Errors that concern a whole collection, although they name a document: a missing privilege, a view, and quotas.
+const OF_COLLECTION: [i32; 6] = [13, 20, 26, 166, 8_000, 12_501];
+
 /// The point at which a write is confirmed.
 #[derive(Clone, Copy)]
 pub enum WriteConcern {
@@ -87,6 +90,7 @@ pub(super) fn read(answer: &Document, count: usize) -> Result<(), Stop> {
                 && error.get_document("keyPattern").is_ok_and(|key| key.keys().eq(["_id"]));
             Err(match fault(code, &message(error)) {
                 Fault::NoAnswer(why) => Stop::Unconfirmed(Fault::NoAnswer(why)),
+                fault if OF_COLLECTION.contains(&code) => Stop::Unconfirmed(fault),
                 fault => Stop::At { index, fault, is_duplicate_id },
             })
         }
@@ -123,6 +127,7 @@ mod tests {
             stop(DUPLICATE_KEY, "serial"),
             Stop::At { fault: Fault::BadAnswer(_), is_duplicate_id: false, .. }
         ));
+        assert!(matches!(stop(8_000, ""), Stop::Unconfirmed(Fault::BadQuery(_))));
         assert!(matches!(stop(987_654, ""), Stop::At { fault: Fault::BadQuery(_), .. }));
     }
 

@@ -1,10 +1,11 @@
 //! Messages to the broker: the window, the outcomes of one batch, and the search for a message that ends each connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mqtt::packet::{Ack, AckKind, ForwardedPublish};
 use mqtt::{Epoch, Message, Now, QoS, Reason, Version};
 
+use super::denials::Denials;
 use super::options::{Limits, reason_text};
 
 /// No further message is encoded while so many bytes wait for the socket.
@@ -22,6 +23,8 @@ const OLD_QOS2_WINDOW: u16 = 16;
 pub enum PublishError {
     /// Another attempt may succeed. The broker may also have the message already.
     Failed(String),
+    /// The account may lack its rights for all topics.
+    Denied(String),
     /// The broker will never take it.
     Refused(String),
 }
@@ -42,6 +45,7 @@ pub(super) struct Outgoing {
     probes: usize,
     suspect: Option<(Message, u8)>,
     last_start: Now,
+    denials: Denials,
 }
 
 impl Outgoing {
@@ -167,6 +171,9 @@ impl Outgoing {
         // After a reconnection, an error in a PUBCOMP only means that the first PUBREL had arrived.
         if code >= 0x80 && kind != AckKind::Pubcomp {
             let why = format!("the broker has answered {}", reason_text(code));
+            if Reason::from_code(code) == Some(Reason::NotAuthorized) {
+                self.denials.denied(*at, why.clone());
+            }
             self.outcomes[*at] = Err(match Reason::from_code(code) {
                 Some(Reason::QuotaExceeded | Reason::PacketIdInUse | Reason::ReceiveMaximumExceeded) => {
                     PublishError::Failed(why)
@@ -177,6 +184,8 @@ impl Outgoing {
             *awaited = AckKind::Pubcomp;
             release(id, version, out);
             return true;
+        } else if version.is_v5() {
+            self.denials.accepted(*at, &self.batch[*at]);
         }
         self.suspect.take_if(|(suspect, _)| *suspect == self.batch[*at]);
         self.inflight.remove(&id);
@@ -187,13 +196,14 @@ impl Outgoing {
     /// Takes the outcomes, if all are known.
     pub fn finish(&mut self) -> Option<Outcomes> {
         (self.inflight.is_empty() && self.outcomes.len() == self.batch.len()).then(|| {
-            self.batch = Vec::new();
+            self.denials.settle(&std::mem::take(&mut self.batch), &mut self.outcomes);
             std::mem::take(&mut self.outcomes)
         })
     }
 
     /// The broker has closed the connection. Before 5.0 it has no other way to refuse a message. Returns true for a strike.
     pub fn blame(&mut self, why: &str, now: Now) -> bool {
+        self.denials.make_final();
         let is_strike = self.is_probing() && now.since(self.last_start) <= STRIKE_MS;
         self.probes = self.probes.max(self.inflight.len());
         let Some(&(at, _)) = self.inflight.values().next().filter(|_| is_strike) else { return false };
@@ -207,6 +217,26 @@ impl Outgoing {
                 Err(PublishError::Refused(format!("this message ends each connection: {why}")));
         }
         true
+    }
+
+    /// The time for an answer is over. Refuses the messages that the broker has passed over, as it has to acknowledge those of one QoS
+    /// in their order [MQTT-4.6.0-2].
+    pub fn refuse_ignored(&mut self) {
+        let open = BTreeSet::from_iter(self.inflight.values().map(|(at, _)| *at));
+        let qos = |at: usize| self.batch[at].view().qos;
+        let answered =
+            || (0..self.outcomes.len()).rev().filter(|at| self.outcomes[*at].is_ok() && !open.contains(at));
+        let last_of =
+            [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|it| (it, answered().find(|at| qos(*at) == it)));
+        let is_ignored = |at| last_of.iter().any(|(it, last)| qos(at) == *it && Some(at) < *last);
+        self.inflight.retain(|_, (at, awaited)| {
+            let stays = *awaited == AckKind::Pubcomp || !is_ignored(*at);
+            if !stays {
+                self.outcomes[*at] =
+                    Err(PublishError::Refused("the broker acknowledges only the later messages".into()));
+            }
+            stays
+        });
     }
 
     /// Ends the batch together with its connection.

@@ -246,6 +246,7 @@ impl Session {
     /// Sends the packets that are due. It follows each input, and [`Session::wake_at`].
     pub fn advance(&mut self, now: Now, epoch: Epoch) -> Result<(), End> {
         if self.deadline().is_some_and(|at| at <= now) {
+            self.outgoing.refuse_ignored();
             return Err(End::Other(format!("no answer in {} s", self.answer_ms.div_ceil(1_000))));
         }
         if self.next_ping().is_some_and(|at| at <= now) {

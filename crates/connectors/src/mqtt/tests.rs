@@ -178,6 +178,38 @@ fn only_a_message_that_alone_ends_healthy_connections_is_refused() {
 }
 
 #[test]
+fn a_denied_message_is_refused_only_while_the_account_has_other_rights() {
+    let (mut session, mut id) = (Session::with(&[]), 0);
+    // All messages have the same topic. An outcome is done (`+`), to be repeated (`r`) or refused (`x`).
+    let mut answer = |codes: &[u8]| {
+        session.outgoing.begin(vec![message("a", QoS::AtLeastOnce); codes.len()]);
+        session.after(&[]);
+        for code in codes {
+            id += 1;
+            session.after(&[0x40, 3, 0, id, *code]);
+        }
+        String::from_iter(session.outgoing.finish().unwrap().iter().map(|outcome| match outcome {
+            Ok(()) => '+',
+            Err(PublishError::Refused(_)) => 'x',
+            Err(_) => 'r',
+        }))
+    };
+    let batches: [&[u8]; 6] = [&[0x87], &[0x87, 0], &[0x87], &[0], &[0x87, 0x87], &[0x87]];
+    assert_eq!(batches.map(&mut answer), ["r", "x+", "x", "+", "rr", "r"]);
+}
+
+#[test]
+fn a_message_that_the_broker_passes_over_is_refused_after_the_time_limit() {
+    let mut session = Session::with(&[]);
+    session.outgoing.begin(["a", "b", "c"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
+    session.after(&[]);
+    session.after(&[0x40, 2, 0, 2]);
+    assert!(session.advance(Now(20_000), Epoch(0)).is_err());
+    let outcomes = session.outgoing.abort("silence");
+    assert!(matches!(outcomes[..], [Err(PublishError::Refused(_)), Ok(()), Err(PublishError::Failed(_))]));
+}
+
+#[test]
 fn a_broker_that_answers_no_ping_or_only_pings_is_left() {
     let silence = Err(End::Other("no answer in 20 s".into()));
     let mut idle = Session::with(&[Property::ServerKeepAlive(1)]);

@@ -51,6 +51,17 @@ const OF_COLUMNS: [u16; 6] = [1052, 1110, 1136, 1364, 1582, 3105];
 /// A row that another transaction has changed, a deadlock, and a conflict in a replication group.
 const OF_CONFLICT: [u16; 3] = [1020, 1213, 3101];
 const READ_ONLY: [u16; 4] = [1036, 1290, 1792, 1836];
+/// Errors of files, of the commit, of the binary log and of replication, and exhausted counters and quotas.
+const OF_WRITES: [u16; 10] = [3, 1026, 1180, 1197, 1461, 1467, 1598, 1637, 1665, 3100];
+/// `SIGNAL` in a trigger or procedure.
+const RAISED: [u16; 2] = [1643, 1644];
+const LOCK_WAIT: u16 = 1205;
+/// Counts the sessions that have waited for a replica, a lock or a commit for a second. The account sees at least its own.
+const STALLED: &str = "SELECT count(*) FROM information_schema.processlist WHERE time >= 1 AND db = database() AND command <> 'Sleep' \
+    AND (state LIKE 'waiting for %' OR state IN ('commit', 'query end'))";
+/// Counts the tables of the account that a rollback may not restore.
+const WITHOUT_ROLLBACK: &str = "SELECT count(*) FROM information_schema.tables WHERE engine <> 'InnoDB' \
+    AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')";
 
 /// The knowledge of a connection about its session at the server.
 #[derive(Default)]
@@ -70,6 +81,7 @@ impl OpenConnection {
             other => other,
         })?;
         let written = match rows.statement.split() {
+            _ if rows.is_trial => self.trial(statement, rows).await.map(|()| 0),
             _ if rows.count() == 0 => Ok(0),
             Some(_) => self.insert(statement, parameters).await.map(|()| count),
             None => self.transaction(statement, rows).await.map(|()| rows.count()),
@@ -119,6 +131,19 @@ impl OpenConnection {
         self.skip_results().await
     }
 
+    /// A write that is rolled back waits for no replica, so the sessions of earlier attempts have to tell of that.
+    async fn trial(&mut self, statement: u32, rows: &Rows<'_>) -> Result<(), Trouble> {
+        self.is_idle = false;
+        if self.run(STALLED, &[]).await?.number() != Some(0) {
+            return Err(Trouble::Broken("writes wait for a replica, a lock or the disk".into()));
+        }
+        if rows.count() > 0 && self.run(WITHOUT_ROLLBACK, &[]).await?.number() == Some(0) {
+            return self.transaction(statement, rows).await;
+        }
+        self.is_idle = true;
+        Ok(())
+    }
+
     /// A refused value is followed by a rollback. Other errors end the connection.
     async fn transaction(&mut self, statement: u32, rows: &Rows<'_>) -> Result<(), Trouble> {
         // `BEGIN` would not do: a deadlock ends its transaction, and the commands behind it would commit themselves.
@@ -126,10 +151,8 @@ impl OpenConnection {
         self.query("SET autocommit = 0").await?;
         let written = self.pipeline(statement, rows).await;
         match &written {
-            Ok(()) => self.query("COMMIT").await?,
-            Err(Trouble::Server(code, _)) if class_of(*code) == ErrorClass::Value => {
-                self.query("ROLLBACK").await?
-            }
+            Ok(()) => self.query(if rows.is_trial { "ROLLBACK" } else { "COMMIT" }).await?,
+            Err(Trouble::Server(code, _)) if is_refusal(*code) => self.query("ROLLBACK").await?,
             Err(_) => return written,
         }
         // The outcome stands even if the connection ends now.
@@ -148,9 +171,7 @@ impl OpenConnection {
             self.send_packets(&std::mem::take(&mut packets)).await?;
             for _ in 0..std::mem::take(&mut unanswered) {
                 match self.skip_results().await {
-                    error @ Err(Trouble::Server(code, _)) if class_of(code) == ErrorClass::Value => {
-                        refused = refused.and(error)
-                    }
+                    error @ Err(Trouble::Server(code, _)) if is_refusal(code) => refused = refused.and(error),
                     other => other?,
                 }
             }
@@ -205,6 +226,11 @@ fn bound<'a>(&Parameter { kind, bytes }: &Parameter<'a>) -> Bound<'a> {
     }
 }
 
+/// True if the transaction goes on after this error.
+fn is_refusal(code: u16) -> bool {
+    matches!(class_of(code), ErrorClass::Value | ErrorClass::Raised)
+}
+
 fn classify(trouble: Trouble) -> WriteError {
     match trouble {
         Trouble::Server(code, why) => class_of(code).because(format!("error {code}: {why}")),
@@ -216,11 +242,13 @@ fn classify(trouble: Trouble) -> WriteError {
 /// The codes: <https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html>. Several errors of values have no SQLSTATE of
 /// their own.
 fn class_of(code: u16) -> ErrorClass {
-    let classes: [(ErrorClass, &[&[u16]]); 4] = [
+    let classes: [(ErrorClass, &[&[u16]]); 6] = [
         (ErrorClass::Value, &[&OF_VALUE, &OF_CONSTRAINT, &UNKNOWN_CHARACTERS]),
         (ErrorClass::Statement, &[&OF_QUERY, &OF_COLUMNS]),
         (ErrorClass::Conflict, &[&OF_CONFLICT]),
-        (ErrorClass::Server, &[&LOST, &OF_SERVER, &READ_ONLY]),
+        (ErrorClass::Raised, &[&RAISED]),
+        (ErrorClass::Timeout, &[&[LOCK_WAIT]]),
+        (ErrorClass::Server, &[&LOST, &OF_SERVER, &READ_ONLY, &OF_WRITES]),
     ];
     let found = classes.into_iter().find(|(_, lists)| lists.iter().any(|list| list.contains(&code)));
     found.map_or(ErrorClass::Unknown, |(class, _)| class)

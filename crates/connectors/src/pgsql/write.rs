@@ -80,7 +80,11 @@ impl OpenConnection {
     async fn set_up(&mut self, limit: Duration) -> Result<(), Trouble> {
         if self.session.route.is_none() {
             let set_limit = |is_local| {
-                format!("SELECT set_config('statement_timeout', '{}', {is_local})", limit.as_millis())
+                // The wait for a lock ends first, as its error does not blame a row.
+                let [statement, lock] = [limit, limit * 7 / 8].map(|time| time.as_millis());
+                format!(
+                    "SELECT set_config('statement_timeout', '{statement}', {is_local}), set_config('lock_timeout', '{lock}', {is_local})"
+                )
             };
             // A pooler invents the number that it gives at the login.
             let process = self.run("SELECT pg_backend_pid()", &[]).await?.number();
@@ -180,6 +184,12 @@ impl OpenConnection {
             bind(name, parameters, types, out)?;
             frontend::execute("", 0, out)?;
         }
+        // `BEGIN` takes in the statements before it. Coming last, it leaves no transaction open after an error.
+        for command in ["BEGIN", "ROLLBACK"].into_iter().filter(|_| rows.is_trial) {
+            frontend::parse("", command, [], out)?;
+            bind("", &[], &[], out)?;
+            frontend::execute("", 0, out)?;
+        }
         self.finish().await.map(drop)
     }
 
@@ -242,12 +252,17 @@ fn classify(trouble: Trouble) -> WriteError {
             ErrorClass::Value
         }
         "40001" | "40P01" => ErrorClass::Conflict,
-        "57014" => ErrorClass::Timeout,
+        "57014" | "55P03" => ErrorClass::Timeout,
+        "54000" if message.contains("wraparound") => ErrorClass::Server,
+        "42501" if message.contains("row-level security") => ErrorClass::Raised,
+        "42501" => ErrorClass::Denied,
+        // Errors of PL/pgSQL, and of extensions such as PostGIS.
+        _ if is_in(&["P0", "XX000"]) => ErrorClass::Raised,
         // A standby, or a session with other prepared statements than ours. Both need a new connection.
         "25006" | "26000" | "42P05" => ErrorClass::Server,
         _ if is_in(&LOST) || is_in(&OF_SERVER) => ErrorClass::Server,
-        // The check of a statement shows neither of these: the result of a prepared one has other columns now; a privilege is missing.
-        "0A000" | "42501" => ErrorClass::Unknown,
+        // The check of a statement does not show that the result of a prepared one has other columns now.
+        "0A000" => ErrorClass::Unknown,
         _ if is_in(&OF_QUERY) => ErrorClass::Statement,
         _ => ErrorClass::Unknown,
     };

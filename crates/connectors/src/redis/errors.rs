@@ -49,6 +49,13 @@ pub(super) fn fault(error: &[u8]) -> Fault {
     }
 }
 
+/// True if the cause of a [`Fault::BadQuery`] names a missing privilege or function, a quota, or trouble of the server in a script.
+pub fn is_denial(cause: &str) -> bool {
+    ["NOPERM", "Function not found", "limit exceeded", "quota", "-OOM ", "-READONLY ", "-MISCONF "]
+        .iter()
+        .any(|words| cause.contains(words))
+}
+
 /// Returns the text of an error. The arguments of an unknown command may be a password.
 pub(super) fn shortened(error: &[u8]) -> String {
     String::from_utf8_lossy(error).split(", with args").next().unwrap_or_default().chars().take(200).collect()

@@ -69,6 +69,8 @@ impl Parameter<'_> {
 /// A statement, and the parameters for each of its runs.
 pub struct Rows<'a> {
     pub statement: Statement<'a>,
+    /// The rows are written and rolled back, to test the server. They are left out if it could not take them back.
+    pub is_trial: bool,
     /// Parameters of one row.
     pub(crate) width: usize,
     count: usize,
@@ -81,6 +83,7 @@ impl<'a> Rows<'a> {
     pub fn new(statement: Statement<'a>) -> Rows<'a> {
         Rows {
             statement,
+            is_trial: false,
             width: statement.0.matches(Statement::PARAMETER).count(),
             count: 0,
             parameters: Vec::new(),
@@ -130,6 +133,10 @@ pub enum ErrorClass {
     Value,
     /// The statement is wrong, or a table or column is missing.
     Statement,
+    /// A privilege is missing. The check of a statement may not show that.
+    Denied,
+    /// A trigger, a function or a policy has refused a row, and may refuse all. Nothing was written.
+    Raised,
     /// A deadlock or another conflict with a transaction. Nothing was written.
     Conflict,
     /// The server is away, read-only or in trouble.

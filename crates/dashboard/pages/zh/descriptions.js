@@ -614,6 +614,9 @@ export const descriptions = {
     "在收到应答之前，就在同一连接上发送其他客户端的请求。",
   "Place of the events that wait for the web server. With `disk` they outlive a restart of the node.":
     "等待发送的事件的存放位置。使用 `disk` 时，节点重启后仍然保留。",
+  "Time for the web server to answer. A request without an answer is repeated.":
+    "等待 Web 服务器响应的时间。未得到响应的请求将被重发。",
+  "Age at which a waiting event is given up.": "等待中的事件超过此时长后将被放弃。",
   "Size of that buffer. A full buffer drops its oldest events, and counts them.":
     "该缓冲区的大小。缓冲区满时丢弃最旧的事件并计数。",
   'Posts a CONNECT, before its authentication: `{"action": "on_client_connect"}`.':

@@ -5,14 +5,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use pipeline::{Batch, Outcome};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::sink::Sink;
+
+/// A probe may wait for a connection that never becomes free.
+const PROBE_LIMIT: Duration = Duration::from_secs(15);
 
 pub(super) struct Attempts {
     running: FuturesUnordered<BoxFuture<'static, (Batch, Vec<Outcome>)>>,
@@ -51,7 +56,7 @@ async fn attempt(
 ) -> (Batch, Vec<Outcome>) {
     let all = |outcome| vec![outcome; batch.records.len()];
     let outcomes = {
-        let mut sending = pin!(async { sink.send(batch.lane, &batch.records).await });
+        let mut sending = pin!(send(&*sink, &batch));
         let guarded = poll_fn(|context| {
             let polled = catch_unwind(AssertUnwindSafe(|| sending.as_mut().poll(context)));
             polled.unwrap_or_else(|_| Poll::Ready(all(Outcome::Failed("internal error, see the log".into()))))
@@ -63,4 +68,14 @@ async fn attempt(
         }
     };
     (batch, outcomes)
+}
+
+async fn send(sink: &dyn Sink, batch: &Batch) -> Vec<Outcome> {
+    if !batch.is_probe() {
+        return sink.send(batch.lane, &batch.records).await;
+    }
+    let verdict =
+        timeout(PROBE_LIMIT, sink.probe()).await.unwrap_or_else(|_| Err("no answer in time".into()));
+    let verdict = verdict.inspect_err(|error| tracing::debug!(error, "A receiver has failed its probe"));
+    vec![verdict.map_or_else(Outcome::Retry, |()| Outcome::Delivered)]
 }

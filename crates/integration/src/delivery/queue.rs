@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 
 use super::gate::{Gate, stamp_of};
 use super::inbox::Inbox;
-use super::metrics::QueueMetrics;
+use super::metrics::{QueueMetrics, age_ms};
 use super::options::{QueueOptions, Setup, Storage};
 use super::replicated::Replicated;
 
@@ -143,6 +143,22 @@ impl Queue {
     pub async fn delete_dead_letters(&self) -> Result<usize, String> {
         let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Delete).await?;
         Ok(self.0.shared.change(|state| state.machine.take_dead_letters()).len() + replicated)
+    }
+
+    /// The age of the oldest record that this node is sending, in milliseconds.
+    pub fn head_age_ms(&self) -> Option<u64> {
+        let own = self.0.shared.state.lock().machine.oldest();
+        let replicated = self.0.shared.replicated.consumer.lock().pipeline.oldest();
+        own.into_iter().chain(replicated).min().map(|created| age_ms(Some(created)))
+    }
+
+    /// Has that record rejected, unless a running attempt delivers it. Returns false if there is none.
+    pub fn skip_head(&self) -> bool {
+        self.0.shared.change(|state| {
+            let replicated = &mut self.0.shared.replicated.consumer.lock().pipeline;
+            let machines = [&mut state.machine, replicated].into_iter().filter(|it| it.oldest().is_some());
+            machines.min_by_key(|it| it.oldest()).is_some_and(Pipeline::skip_oldest)
+        })
     }
 
     /// Sends for up to 5 s more. Then records in memory are dropped, and those on disk stay for the next opening.

@@ -14,6 +14,12 @@ pub trait Sink: Any + Send + Sync {
     /// Tests the connection, and changes nothing at the receiver.
     fn check(&self) -> BoxFuture<'_, Result<(), String>>;
 
+    /// Tests whether the receiver could take a good record now, and changes nothing there. After an error no record is blamed for its
+    /// [`Outcome::Failed`], so a server that answers and takes nothing must fail it (ADR 0066).
+    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.check()
+    }
+
     /// The driver asks before it forms batches.
     fn limits(&self) -> SinkLimits;
 

@@ -123,6 +123,10 @@ impl Sink for Rendering {
         self.sink.check()
     }
 
+    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.sink.probe()
+    }
+
     fn limits(&self) -> SinkLimits {
         self.sink.limits()
     }

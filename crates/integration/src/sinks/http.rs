@@ -11,7 +11,7 @@ mod request;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use config::BackEndTls;
@@ -55,6 +55,8 @@ pub struct HttpSink {
     /// Index of the address of the host that new connections try first. A failure moves it on.
     first_address: AtomicUsize,
     depth: Mutex<Depth>,
+    /// A request has got no answer since the last probe that the server has passed.
+    was_silent: AtomicBool,
 }
 
 impl HttpSink {
@@ -76,6 +78,7 @@ impl HttpSink {
             idle: Mutex::default(),
             first_address: AtomicUsize::new(0),
             depth: Mutex::default(),
+            was_silent: AtomicBool::new(false),
         })
     }
 
@@ -133,9 +136,28 @@ impl HttpSink {
             match self.exchange(connection, std::slice::from_ref(request)).await {
                 // The server may have closed the idle connection just now.
                 (answers, Err(Break::Closed(_))) if answers.is_empty() && is_reused => {}
-                (answers, Err(why)) if answers.is_empty() => return Outcome::Failed(self.explain(&why)),
+                (answers, Err(why)) if answers.is_empty() => {
+                    self.was_silent.store(true, Ordering::Relaxed);
+                    return Outcome::Failed(self.explain(&why));
+                }
                 (answers, _) => return classify(answers[0].status),
             }
+        }
+    }
+
+    /// Sends `OPTIONS`, which has no effect (RFC 9110, 9.2.1). Many handlers answer it with an error, so most statuses will do.
+    async fn ask_for_options(&self) -> Result<(), String> {
+        let mut data = Vec::new();
+        Head::new("OPTIONS", [])?.encode(&[], &mut data);
+        let bytes = self.base.encode(Request::parse(&data).as_slice());
+        let requests =
+            Requests { bytes: &bytes, count: 1, limit: self.options.request_timeout, on_wait: |_| () };
+        let mut answers = Vec::new();
+        let ended = self.connect().await?.exchange(requests, &mut answers).await;
+        match answers.first().map(|answer| classify(answer.status)) {
+            Some(Outcome::Retry(why)) => Err(why),
+            Some(_) => Ok(()),
+            None => ended.map_err(|why| self.explain(&why)),
         }
     }
 
@@ -210,6 +232,17 @@ impl Sink for HttpSink {
         Box::pin(async { self.connect().await.map(drop) })
     }
 
+    /// The status of an answer has said whether the server is sick. So only silence needs a further request.
+    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            if self.was_silent.load(Ordering::Relaxed) {
+                self.ask_for_options().await?;
+                self.was_silent.store(false, Ordering::Relaxed);
+            }
+            Ok(())
+        })
+    }
+
     fn limits(&self) -> SinkLimits {
         let batch_max = if self.options.is_pipelining { self.depth.lock().requests } else { 1 };
         SinkLimits { lanes: self.options.pool_size, batch_max, order: Order::ByKey }
@@ -231,9 +264,11 @@ fn classify(status: u16) -> Outcome {
     };
     match status {
         200..300 => Outcome::Delivered,
-        429 | 503 => Outcome::Retry(cause()),
-        // A wrong setting or a deployment causes these for all records.
-        401 | 403 | 404 | 405 | 408 => Outcome::Failed(cause()),
+        // With 409 an earlier request with the same `Idempotency-Key` is still at work, and may yet fail.
+        409 | 429 | 502..=504 => Outcome::Retry(cause()),
+        // A wrong setting, a deployment or a quota causes these for all records.
+        300..=399 | 401..=405 | 407 | 507 | 509 | 511 | 520..=530 => Outcome::Blocked(cause()),
+        408 => Outcome::Failed(cause()),
         _ if status / 100 == 4 => Outcome::Rejected(cause()),
         _ => Outcome::Failed(cause()),
     }

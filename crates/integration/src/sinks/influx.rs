@@ -9,16 +9,20 @@ mod point;
 mod tests;
 mod time;
 
-use connectors::http::{Api, Reply};
+use connectors::http::{Api, Reply, is_time_out};
 use serde_json::{Value, json};
 
 use super::data::{FOREIGN, Format, Reader};
+use super::witness::Witness;
 use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
 pub use action::{BACKEND_INFLUXDB_HTTP, BACKEND_INFLUXDB_HTTP_V2, DATA_TO_INFLUXDB};
 
 /// Parts of the messages with status 400 that blame a point. A wrong setting has that status too, such as HTTP to a port with TLS.
 const BAD_POINT: [&str; 6] =
     ["partial write", "unable to parse", "parsing failed", "line protocol", "conflict", "retention period"];
+/// Parts of the messages with status 500 that concern all points.
+const OVERLOAD: [&str; 5] =
+    ["timeout", "cache-max-memory-size", "cache maximum memory", "no space left", "queue is full"];
 /// Parts of the messages by which some versions refuse a request without points.
 const NO_POINTS: [&str; 2] = ["requires points", "write was empty"];
 
@@ -29,9 +33,15 @@ struct InfluxSink {
     /// The database or bucket.
     database: String,
     pool_size: usize,
+    /// A line.
+    witness: Witness,
 }
 
 impl InfluxSink {
+    fn new(api: Api, target: String, database: &str, pool_size: usize) -> InfluxSink {
+        InfluxSink { api, target, database: database.into(), pool_size, witness: Witness::default() }
+    }
+
     async fn write(&self, lines: Vec<u8>) -> Result<Reply, String> {
         // Some proxies demand the length of an empty body too.
         let headers =
@@ -45,6 +55,7 @@ impl InfluxSink {
             400 if says(reply, &BAD_POINT) => Outcome::BatchRejected(self.explain(reply)),
             413 | 422 => Outcome::BatchRejected(self.explain(reply)),
             401 | 403 | 404 | 429 | 502..=504 => Outcome::Retry(self.explain(reply)),
+            500 if says(reply, &OVERLOAD) => Outcome::Retry(self.explain(reply)),
             _ => Outcome::Failed(self.explain(reply)),
         }
     }
@@ -64,7 +75,17 @@ impl Sink for InfluxSink {
                 lines.extend_from_slice(line);
                 lines.push(b'\n');
             }
-            let outcome = self.write(lines).await.map_or_else(Outcome::Retry, |reply| self.classify(&reply));
+            let outcome = match self.write(lines).await {
+                Ok(reply) => self.classify(&reply),
+                // Without a witness no probe tells a slow point from a slow disk.
+                Err(why) if is_time_out(&why) && self.witness.data().is_some() => Outcome::Failed(why),
+                Err(why) if is_time_out(&why) => Outcome::Blocked(why),
+                Err(why) => Outcome::Retry(why),
+            };
+            if outcome == Outcome::Delivered {
+                self.witness
+                    .keep(batch.iter().rev().find_map(|record| line(&record.data)).unwrap_or_default());
+            }
             let of_record = |record: &Record| match line(&record.data) {
                 Some(_) => outcome.clone(),
                 None => Outcome::Rejected(FOREIGN.into()),
@@ -82,6 +103,17 @@ impl Sink for InfluxSink {
                 400 if says(&reply, &NO_POINTS) => Ok(()),
                 _ => Err(self.explain(&reply)),
             }
+        })
+    }
+
+    /// Writes the last delivered point again, which replaces itself.
+    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+        let Some(line) = self.witness.data() else { return self.check() };
+        Box::pin(async {
+            let reply = self.write(line).await?;
+            // The point may be beyond the retention by now.
+            let is_answer = matches!(self.classify(&reply), Outcome::Delivered | Outcome::BatchRejected(_));
+            if is_answer { Ok(()) } else { Err(self.explain(&reply)) }
         })
     }
 

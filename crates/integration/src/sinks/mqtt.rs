@@ -40,6 +40,7 @@ impl MqttSink {
         let outcome = |result| match result {
             Ok(()) => Outcome::Delivered,
             Err(PublishError::Failed(why)) => Outcome::Retry(why),
+            Err(PublishError::Denied(why)) => Outcome::Blocked(why),
             Err(PublishError::Refused(why)) => Outcome::Rejected(why),
         };
         results.into_iter().map(outcome).collect()

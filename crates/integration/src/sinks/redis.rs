@@ -5,7 +5,8 @@ mod command;
 use std::sync::Arc;
 
 use config::RedisServers;
-use connectors::redis::{Writer, WriterOptions};
+use connectors::Fault;
+use connectors::redis::{Writer, WriterOptions, is_denial};
 use serde_json::{Value, json};
 
 use super::data::{FOREIGN, Format, Reader};
@@ -131,6 +132,7 @@ impl Sink for RedisSink {
             let outcome = |record| match words(record).and_then(|_| results.next()) {
                 None => Outcome::Rejected(FOREIGN.into()),
                 Some(None) => Outcome::Skipped,
+                Some(Some(Err(Fault::BadQuery(why)))) if is_denial(&why) => Outcome::Blocked(why),
                 Some(Some(result)) => result.map_or_else(servers::outcome, |()| Outcome::Delivered),
             };
             batch.iter().map(outcome).collect()

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use crate::sinks::http::{Completing, Head, HttpOptions, HttpSink};
 
-/// Time for a connection and for an answer, as in 4.4.
-const TIME_LIMIT: Duration = Duration::from_secs(5);
+/// Time for a connection, as in 4.4.
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
 pub(super) fn open(settings: &config::WebHook) -> Result<Completing, String> {
+    if settings.request_timeout.is_zero() {
+        return Err("web.hook.request_timeout must be longer than 0".into());
+    }
     let own = settings.headers.iter().map(|(name, value)| (name.as_str(), value.reveal()));
     let headers =
         own.filter(|(name, _)| *name != "content-type").chain([("content-type", "application/json")]);
@@ -16,8 +19,8 @@ pub(super) fn open(settings: &config::WebHook) -> Result<Completing, String> {
         url: settings.url.reveal().to_owned(),
         tls: settings.tls.clone(),
         pool_size: settings.pool_size,
-        connect_timeout: TIME_LIMIT,
-        request_timeout: TIME_LIMIT,
+        connect_timeout: CONNECT_LIMIT,
+        request_timeout: settings.request_timeout,
         is_pipelining: settings.pipelining,
     };
     Ok(Completing {

@@ -54,6 +54,16 @@ impl Receiver {
         (took, outcomes)
     }
 
+    /// The same for a probe, which each fault fails.
+    pub fn probe(&self) -> (u64, Outcome) {
+        match self.condition {
+            Condition::Healthy => (5, Outcome::Delivered),
+            Condition::Slow => (1_000, Outcome::Delivered),
+            Condition::Hanging => (TIME_OUT, Outcome::Retry(ERROR.into())),
+            _ => (5, Outcome::Retry(ERROR.into())),
+        }
+    }
+
     /// Takes all of these records, or none.
     fn take(&self, records: &[Record], rng: &mut StdRng, oracle: &mut Oracle) -> Outcome {
         let has = |kind| records.iter().any(|record| oracle.kind(record) == kind);

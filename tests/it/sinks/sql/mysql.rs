@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{BYTES, Resource, from_hex, readings, with};
 use crate::node::Node;
 use crate::process::mysql::Server;
+use crate::rules::bad_records::gives_up_a_record;
 use crate::sinks::{AWKWARD, Example, Story, started};
 
 #[test]
@@ -46,6 +47,31 @@ fn texts_stay_utf8_and_commits_wait_for_a_replica_on_a_server_with_other_setting
     resource.write_without_the_standby(run, sessions, || {
         drop(run("set global rpl_semi_sync_master_enabled = 0"))
     });
+}
+
+#[test]
+fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table() {
+    let (db, node) = (Server::mariadb(), started());
+    db.sql(
+        "create database other; create user writer identified by 'secret'; grant all on other.* to writer",
+    );
+    let run = |sql: &str| db.sql(&format!("use other;\n{sql}"));
+    run("create table slow (v int)");
+    let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret"});
+    let resource = Resource::new(&node, "backend_mysql", "data_to_mysql", config.clone());
+    resource.write_with_time_limit(
+        "backend_mysql",
+        config,
+        "slow",
+        "insert into slow values (sleep(8 * ${item}))",
+    );
+    resource.blame_only_bad_rows(run, |table, condition| {
+        format!(
+            "delimiter //\ncreate trigger refuse_{table} before insert on {table} for each row
+             if {condition} then signal sqlstate '45000'; end if //"
+        )
+    });
+    gives_up_a_record(&node, "slow");
 }
 
 fn example<'a>(node: &'a Node, db: &mut Server) -> Story<'a, Server> {

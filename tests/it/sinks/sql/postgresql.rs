@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{BYTES, Resource, from_hex, readings, with};
 use crate::process::postgresql::Server;
 use crate::process::{free_port, wait_for};
+use crate::rules::bad_records::{gives_up_a_record, keeps_its_records};
 use crate::sinks::{AWKWARD, Example, Story, data, resource_error, started};
 
 fn config(port: u16) -> Value {
@@ -70,6 +71,40 @@ fn commits_that_wait_for_a_standby_take_no_more_connections_than_the_pool() {
             db.sql("select pg_reload_conf()");
         },
     );
+}
+
+#[test]
+fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege_or_a_standby() {
+    let (db, node) = (Server::new(), started());
+    db.sql(
+        "create table denied (v int); alter default privileges grant all on tables to broker;
+         create table slow (v int); create table unreplicated (v int primary key);
+         create function refuse() returns trigger language plpgsql as $$ begin raise exception 'no'; end $$;
+         create function replicate() returns trigger language plpgsql as $$ begin set local synchronous_commit = on; return new; end $$;
+         create trigger replicate before insert on unreplicated for each row execute function replicate()",
+    );
+    // Only the commits of that one table wait for the standby.
+    for setting in ["synchronous_commit = local", "synchronous_standby_names = away"] {
+        db.sql(&format!("alter system set {setting}"));
+    }
+    db.sql("select pg_reload_conf()");
+    wait_for("the new settings", || db.sql("show synchronous_standby_names") == "away");
+    let resource = Resource::new(&node, "backend_pgsql", "data_to_pgsql", config(db.port));
+    for (id, sql) in [
+        ("slow", "insert into slow select ${item}::int from pg_sleep(600)"),
+        ("denied", "insert into denied values (${item})"),
+        ("standby", "insert into unreplicated values (${item}) on conflict do nothing"),
+    ] {
+        resource.write_with_time_limit("backend_pgsql", config(db.port), id, sql);
+    }
+    resource.blame_only_bad_rows(
+        |sql| db.sql(sql),
+        |table, condition| {
+            format!("create trigger refuse before insert on {table} for each row when ({condition}) execute function refuse()")
+        },
+    );
+    gives_up_a_record(&node, "slow");
+    ["denied", "standby"].into_iter().for_each(|id| keeps_its_records(&node, id));
 }
 
 #[test]

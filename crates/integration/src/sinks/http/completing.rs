@@ -34,6 +34,10 @@ impl Sink for Completing {
         self.http.check()
     }
 
+    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.http.probe()
+    }
+
     fn limits(&self) -> SinkLimits {
         self.http.limits()
     }

@@ -11,6 +11,7 @@ use super::*;
 use crate::component::{Encoder, Origin};
 use crate::delivery::{Delivery, QueueOptions};
 use crate::form::Params;
+use crate::sinks::mock_server::MockServer;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -231,7 +232,28 @@ async fn pipelining_ends_if_the_server_does_not_answer_all_requests() {
 
 #[test]
 fn only_a_status_that_blames_the_request_rejects_it() {
-    let rejects = |status| matches!(classify(status), Outcome::Rejected(_));
-    assert!([400, 409, 413, 422].into_iter().all(rejects));
-    assert!(![204, 301, 401, 403, 404, 405, 408, 429, 500, 503].into_iter().any(rejects));
+    for (statuses, expected) in [
+        (&[200, 204][..], "Delivered"),
+        (&[400, 413, 422], "Rejected"),
+        (&[409, 429, 502, 503, 504], "Retry"),
+        (&[301, 401, 402, 403, 404, 405, 507], "Blocked"),
+        (&[408, 500], "Failed"),
+    ] {
+        assert!(
+            statuses.iter().all(|status| format!("{:?}", classify(*status)).starts_with(expected)),
+            "{expected}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_was_silent_has_to_answer_a_probe() {
+    let server = MockServer::start(503).await;
+    let sink = sink(&format!("http://127.0.0.1:{}/in", server.port)).unwrap();
+    assert!(sink.probe().await.is_ok() && server.requests.lock().is_empty());
+    sink.was_silent.store(true, Ordering::Relaxed);
+    assert!(sink.probe().await.is_err());
+    server.answer.lock().0 = 501;
+    assert_eq!(sink.probe().await, Ok(()));
+    assert!(server.requests.lock()[1].starts_with("OPTIONS /in HTTP/1.1"));
 }

@@ -98,7 +98,7 @@ fn open_v1(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, 
     let database = name(config, "database")?;
     let policy = name(config, "retention_policy").map(|policy| ("rp", policy));
     let target = format!("/write?{}", query(&Vec::from_iter([("db", database)].into_iter().chain(policy))));
-    Ok(Arc::new(InfluxSink { api, target, database: database.into(), pool_size: pool_size(config) }))
+    Ok(Arc::new(InfluxSink::new(api, target, database, pool_size(config))))
 }
 
 fn open_v2(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
@@ -108,7 +108,7 @@ fn open_v2(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, 
         "/api/v2/write?{}",
         query(&[("org", name(config, "org")?), ("bucket", bucket), ("precision", "ns")])
     );
-    Ok(Arc::new(InfluxSink { api, target, database: bucket.into(), pool_size: pool_size(config) }))
+    Ok(Arc::new(InfluxSink::new(api, target, bucket, pool_size(config))))
 }
 
 fn api(config: &Params, environment: &Environment) -> Result<Api, String> {

@@ -121,6 +121,8 @@ async fn only_an_answer_that_blames_a_point_rejects_it() {
         (401, "s3cret is unknown", "Retry"),
         (404, "bucket not found", "Retry"),
         (429, "", "Retry"),
+        (500, "timeout", "Retry"),
+        (500, "odd", "Failed"),
     ] {
         *server.answer.lock() = (status, json!({"message": message}).to_string());
         let outcome = format!("{:?}", sink.send(0, &batch).await[0]);
@@ -129,4 +131,7 @@ async fn only_an_answer_that_blames_a_point_rejects_it() {
     }
     *server.answer.lock() = (400, json!({"message": "writing requires points"}).to_string());
     assert_eq!(sink.check().await, Ok(()));
+    assert!(sink.probe().await.is_err() && server.requests.lock().last().unwrap().ends_with("m f=1i 0"));
+    *server.answer.lock() = (204, String::new());
+    assert_eq!(sink.probe().await, Ok(()));
 }

@@ -62,13 +62,15 @@ impl MongoSink {
                 Err(Stop::At { index, fault, .. }) => (index, Some(outcome(fault))),
                 // The server does not say which document it means.
                 Err(Stop::Unconfirmed(Fault::BadAnswer(_))) if next.len() > 1 => (0, None),
+                // The server has refused the command, not a document.
+                Err(Stop::Unconfirmed(Fault::BadQuery(why))) => (0, Some(Outcome::Blocked(why))),
                 Err(Stop::Unconfirmed(fault)) => (0, Some(outcome(fault))),
             };
             // Each error ends an insert, and duplicates come in rows. So few documents follow an error.
             size = 2 * written + 1;
             outcomes.resize(done + written, Outcome::Delivered);
             outcomes.extend(ended);
-            if matches!(outcomes.last(), Some(Outcome::Retry(_) | Outcome::Failed(_))) {
+            if matches!(outcomes.last(), Some(Outcome::Retry(_) | Outcome::Failed(_) | Outcome::Blocked(_))) {
                 break;
             }
         }

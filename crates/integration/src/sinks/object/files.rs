@@ -79,7 +79,17 @@ impl Files {
 
 impl Store for Files {
     async fn put(&self, object: Object) -> Outcome {
-        self.run(|directory| directory.put(object)).await.unwrap_or_else(Outcome::Retry)
+        let put = |directory: &Directory| {
+            directory.check()?;
+            match directory.put(object) {
+                // The other folders may be writable.
+                Err(why) if why.kind() == io::ErrorKind::PermissionDenied => {
+                    Ok(Outcome::Blocked(format!("{}: {why}", directory.path.display())))
+                }
+                other => other,
+            }
+        };
+        self.run(put).await.unwrap_or_else(Outcome::Retry)
     }
 
     async fn check(&self) -> Result<(), String> {
@@ -110,7 +120,6 @@ impl Directory {
     }
 
     fn put(&self, object: Object) -> io::Result<Outcome> {
-        self.check()?;
         let (unfinished, path) = (self.unfinished_path()?, self.path.join(&object.name));
         let folder = path.parent().unwrap_or(&self.path);
         if let Err(why) = create_folder(folder) {

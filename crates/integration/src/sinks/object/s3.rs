@@ -127,6 +127,8 @@ impl Store for S3 {
                 | "ExistingObjectIsFile",
             ) => Outcome::Rejected(self.explain(&reply)),
             (413, _) | (_, "EntityTooLarge") => Outcome::BatchRejected(self.explain(&reply)),
+            // A policy may deny some folders only.
+            (_, "AccessDenied" | "InvalidArgument") | (500, _) => Outcome::Blocked(self.explain(&reply)),
             _ => Outcome::Retry(self.explain(&reply)),
         }
     }

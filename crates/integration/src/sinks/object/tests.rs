@@ -138,7 +138,7 @@ async fn the_code_of_an_answer_of_s3_decides() {
         (400, "KeyTooLongError", "Rejected"),
         (400, "EntityTooLarge", "BatchRejected"),
         (400, "ExpiredToken", "Retry"),
-        (403, "AccessDenied", "Retry"),
+        (403, "AccessDenied", "Blocked"),
         (403, "SignatureDoesNotMatch", "Retry"),
         (301, "PermanentRedirect", "Retry"),
         (200, "InternalError", "Retry"),

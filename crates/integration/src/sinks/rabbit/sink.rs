@@ -52,7 +52,7 @@ impl RabbitSink {
                 }
             }
             Err(Error::Connection(why)) => outcomes.fill(Outcome::Retry(why)),
-            Err(Error::Channel(why)) => outcomes.fill(Outcome::Failed(why)),
+            Err(Error::Channel(why)) => outcomes.fill(Outcome::Blocked(why)),
             Err(Error::TooLarge(why)) => outcomes[*largest] = Outcome::Rejected(why),
         }
         outcomes
@@ -65,7 +65,7 @@ impl RabbitSink {
         let repeated = match confirm {
             Confirm::Queued => return Outcome::Delivered,
             Confirm::Unroutable if publish.rejects_unroutable => return Outcome::Rejected(unroutable()),
-            Confirm::Unroutable => Outcome::Failed(unroutable()),
+            Confirm::Unroutable => Outcome::Blocked(unroutable()),
             Confirm::Refused => {
                 Outcome::Retry("RabbitMQ has refused the message: a queue is full or away".into())
             }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use connectors::http::{Api, Reply, query};
+use connectors::http::{Api, Reply, is_time_out, query};
 use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, WriteError};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -119,7 +119,9 @@ impl ClickHouse {
     }
 
     async fn post(&self, target: &str, body: Vec<u8>) -> Result<Reply, WriteError> {
-        self.api.send("POST", target, &[], body).await.map_err(|why| ErrorClass::Timeout.because(why))
+        self.api.send("POST", target, &[], body).await.map_err(|why| {
+            if is_time_out(&why) { ErrorClass::Timeout } else { ErrorClass::Server }.because(why)
+        })
     }
 
     /// Another answer than the expected one is a late error, or comes from another kind of server.

@@ -49,4 +49,9 @@ impl Target for WritePool<Mysql> {
     async fn check(&self) -> Result<(), String> {
         WritePool::check(self).await
     }
+
+    /// The server limits only the wait for a lock.
+    fn blames_row_for(time_out: &str) -> bool {
+        !time_out.contains("error 1205")
+    }
 }

@@ -69,4 +69,9 @@ impl Target for WritePool<Postgresql> {
     async fn check(&self) -> Result<(), String> {
         WritePool::check(self).await
     }
+
+    /// The server cancels a slow statement by itself. Silence is that of a commit, which may wait for a standby.
+    fn blames_row_for(time_out: &str) -> bool {
+        time_out.contains("error 57014")
+    }
 }

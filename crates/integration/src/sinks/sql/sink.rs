@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use super::lexer::Dialect;
 use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
 use crate::sinks::data::{FOREIGN, Format, Reader};
+use crate::sinks::witness::Witness;
 
 /// After a deadlock an action writes one batch at a time for so long. Its lanes would deadlock again and again.
 const SERIAL_TIME: Duration = Duration::from_secs(600);
@@ -29,6 +30,11 @@ pub(super) trait Target: Send + Sync + 'static {
     fn write(&self, rows: &Rows<'_>) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     fn check(&self) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// True if a row may be the cause of this time-out, and a probe would fail otherwise.
+    fn blames_row_for(_time_out: &str) -> bool {
+        false
+    }
 }
 
 pub(super) struct SqlSink<T> {
@@ -38,11 +44,13 @@ pub(super) struct SqlSink<T> {
     latest: Option<(String, [u8; 8])>,
     last_conflict: Mutex<Option<Instant>>,
     serial: Semaphore,
+    witness: Witness,
 }
 
 impl<T: Target> SqlSink<T> {
     pub fn new(target: Arc<T>, lanes: usize) -> SqlSink<T> {
-        SqlSink { target, lanes, latest: None, last_conflict: Mutex::default(), serial: Semaphore::new(1) }
+        let (last_conflict, witness) = Default::default();
+        SqlSink { target, lanes, latest: None, last_conflict, serial: Semaphore::new(1), witness }
     }
 
     /// Returns the sink of one action. It shares the connections.
@@ -68,7 +76,10 @@ impl<T: Target> SqlSink<T> {
             written = self.target.write(&rows).await;
         }
         match written {
-            Ok(count) => vec![Outcome::Delivered; count],
+            Ok(count) => {
+                batch[..count].last().into_iter().for_each(|last| self.witness.keep(&last.data));
+                vec![Outcome::Delivered; count]
+            }
             Err(error) => vec![self.outcome(error, &rows).await; rows.count()],
         }
     }
@@ -94,15 +105,33 @@ impl<T: Target> SqlSink<T> {
             ErrorClass::Statement if self.is_corrected(rows.statement).await => {
                 Outcome::Rejected(format!("an earlier statement of the action fails: {cause}"))
             }
-            ErrorClass::Conflict | ErrorClass::Timeout => {
-                if error.class == ErrorClass::Conflict {
-                    *self.last_conflict.lock() = Some(Instant::now());
-                }
+            ErrorClass::Conflict => {
+                *self.last_conflict.lock() = Some(Instant::now());
                 // A failure halves the batch, which then holds fewer locks for less time. No single record is to blame.
-                if rows.count() > 1 { Outcome::Failed(cause) } else { Outcome::Retry(cause) }
+                if rows.count() > 1 { Outcome::Blocked(cause) } else { Outcome::Retry(cause) }
             }
             ErrorClass::Server => Outcome::Retry(cause),
-            ErrorClass::Statement | ErrorClass::Unknown => Outcome::Failed(cause),
+            ErrorClass::Timeout if T::blames_row_for(&error.why) => Outcome::Failed(cause),
+            ErrorClass::Statement | ErrorClass::Denied | ErrorClass::Timeout => Outcome::Blocked(cause),
+            ErrorClass::Raised | ErrorClass::Unknown => Outcome::Failed(cause),
+        }
+    }
+
+    /// Writes the last delivered row again, and rolls it back. Without one the server checks the statement.
+    async fn try_a_row(&self) -> Result<(), String> {
+        self.target.check().await?;
+        let Some((latest, _)) = &self.latest else { return Ok(()) };
+        // ClickHouse has no rollback, and a procedure may commit by itself.
+        let is_call = latest.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("call"));
+        let witness = self.witness.data().filter(|_| T::FORMAT != Format::ClickHouse && !is_call);
+        let rows =
+            leading_rows(T::FORMAT, witness.as_deref().into_iter()).filter(|rows| rows.statement.0 == latest);
+        let mut rows = rows.unwrap_or_else(|| Rows::new(Statement(latest)));
+        rows.is_trial = true;
+        match self.target.write(&rows).await {
+            // The row may break a unique key now. That is checked after privileges, locks and most triggers.
+            Err(error) if error.class != ErrorClass::Value => Err(error.why),
+            _ => Ok(()),
         }
     }
 
@@ -126,6 +155,10 @@ impl<T: Target> Sink for SqlSink<T> {
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.target.check())
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.try_a_row())
     }
 
     fn limits(&self) -> SinkLimits {

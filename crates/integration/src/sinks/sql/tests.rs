@@ -150,7 +150,7 @@ fn the_stored_format_stays_and_other_bytes_are_rejected() {
 fn records_with_a_wrong_statement_wait_until_the_action_has_a_right_one() {
     let [wrong, right] = ["delete from typo", "delete from t"].map(|sql| record::<Fake>(sql, ""));
     for latest in ["delete from typo", "delete from typo2"] {
-        assert!(matches!(send(latest, &[&wrong, &right])[..], [Outcome::Failed(_), Outcome::Skipped]));
+        assert!(matches!(send(latest, &[&wrong, &right])[..], [Outcome::Blocked(_), Outcome::Skipped]));
     }
     assert!(matches!(send("delete from t", &[&wrong, &right])[..], [Outcome::Rejected(_), Outcome::Skipped]));
 }

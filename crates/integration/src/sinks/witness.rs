@@ -1,0 +1,23 @@
+//! A record that the server has taken. A probe tries it again, which shows more than a ping (ADR 0066).
+
+use parking_lot::Mutex;
+
+const BYTES_MAX: usize = 64 << 10;
+
+/// The data of the last delivered record, or a part of it.
+#[derive(Default)]
+pub struct Witness(Mutex<Vec<u8>>);
+
+impl Witness {
+    pub fn keep(&self, data: &[u8]) {
+        let mut kept = self.0.lock();
+        kept.clear();
+        if data.len() <= BYTES_MAX {
+            kept.extend_from_slice(data);
+        }
+    }
+
+    pub fn data(&self) -> Option<Vec<u8>> {
+        Some(self.0.lock().clone()).filter(|data| !data.is_empty())
+    }
+}

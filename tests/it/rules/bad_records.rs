@@ -1,0 +1,95 @@
+//! Records that a web server keeps refusing, without other traffic. `pipeline` tests the bounds of time.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::receiver::Receiver;
+use super::{becomes, data, get, started};
+use crate::node::{Node, until_within};
+use crate::web_hooks::load;
+
+/// A bad record is given up after 20 s of failures, and a good one has to outlast that.
+const GIVEN_UP_WITHIN: Duration = Duration::from_secs(150);
+const OUTLASTED_MS: u64 = 27_000;
+
+/// Asks seldom, as the wait is long.
+#[track_caller]
+fn until(what: &str, holds: impl Fn() -> bool) {
+    until_within(GIVEN_UP_WITHIN, what, || {
+        std::thread::sleep(Duration::from_millis(200));
+        holds()
+    });
+}
+
+/// Returns a metric of the first action of a rule on a single node.
+fn metric(node: &Node, rule: &str, name: &str) -> u64 {
+    get(node, &format!("rules/{rule}"))["actions"][0]["metrics"][0][name].as_u64().unwrap()
+}
+
+#[track_caller]
+pub fn gives_up_a_record(node: &Node, rule: &str) {
+    until(&format!("{rule} has a dead letter"), || metric(node, rule, "dead_letters") > 0);
+}
+
+/// The oldest record of a rule waits for longer than a bad one would.
+#[track_caller]
+pub fn keeps_its_records(node: &Node, rule: &str) {
+    until(&format!("a record of {rule} waits"), || {
+        assert_eq!(metric(node, rule, "failed"), 0, "{}", get(node, &format!("rules/{rule}/dead_letters")));
+        metric(node, rule, "oldest_ms") > OUTLASTED_MS
+    });
+}
+
+/// Creates a rule with its id as its topic, whose web server gives this answer.
+fn refused_with(node: &Node, id: &str, status: u16, delivery: &str) -> std::sync::Arc<Receiver> {
+    let receiver = Receiver::start();
+    receiver.answer_with(status);
+    let config = json!({"url": receiver.url, "request_timeout": "60s"});
+    data(node, "POST resources", json!({"id": id, "type": "web_hook", "config": config}));
+    let params = json!({"$resource": id, "delivery": delivery, "body": "${payload}"});
+    let actions = json!([{"name": "data_to_webserver", "params": params}]);
+    data(
+        node,
+        "POST rules",
+        json!({"id": id, "rawsql": format!("SELECT * FROM \"{id}\""), "actions": actions}),
+    );
+    receiver
+}
+
+#[test]
+fn the_answer_500_makes_a_dead_letter_and_those_that_concern_all_records_make_none() {
+    let node = started();
+    let mut device = node.client("device");
+    let [_broken, waiting @ ..] = [500, 401, 404, 409, 429, 502, 504].map(|status| {
+        let id = format!("r{status}");
+        let receiver = refused_with(&node, &id, status, "best_effort");
+        device.publish(&id, "reading", 1);
+        (id, receiver)
+    });
+    let hook = Receiver::start();
+    hook.answer_with(500);
+    load(&node, &hook.url, "message.publish", "web.hook.request_timeout = 60s");
+    device.publish("status", "online", 1);
+
+    gives_up_a_record(&node, "r500");
+    until("the event is a dead letter", || get(&node, "web_hook")[0]["dead_letters"] == 1);
+    for (id, receiver) in &waiting {
+        keeps_its_records(&node, id);
+        receiver.answer_with(200);
+    }
+    waiting.iter().for_each(|(_, receiver)| receiver.gets(&["200 POST", "reading"]));
+}
+
+#[test]
+fn the_web_hook_has_a_time_limit_and_a_time_to_live() {
+    let node = started();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let status = |name: &str| get(&node, "web_hook")[0][name].take();
+    load(&node, &url, "message.publish", "web.hook.request_timeout = 70ms");
+    node.client("device").publish("status", "online", 1);
+    becomes(json!(true), || status("last_error").to_string().contains("within 70ms").into());
+    load(&node, &url, "message.publish", "web.hook.request_timeout = 70ms\nweb.hook.request_ttl = 1ms");
+    becomes(Value::from(1), || status("dropped"));
+}
