@@ -255,6 +255,7 @@ PUT nodes/SELF/modules/emqx_mod_slow_subs/unload
 DELETE nodes/SELF/acl-cache
 DELETE clients/c1/acl_cache
 DELETE banned/clientid/nobody
+POST rules/r/dead_letters/skip
 POST rules/r/dead_letters/resend
 DELETE rules/r/dead_letters
 PUT rules/r/reset_metrics
@@ -268,6 +269,7 @@ DELETE nodes/SELF/pem-cache
 DELETE retainer/topics/kept
 DELETE retainer
 DELETE delayed/none
+POST web_hook/dead_letters/skip
 POST web_hook/dead_letters/resend
 DELETE web_hook/dead_letters
 DELETE messages/trace
@@ -279,8 +281,10 @@ PUT nodes/SELF/bridges/b/start
 PUT nodes/SELF/bridges/b/stop
 GET buffers/bridge:b
 GET buffers/bridge:b/dead_letters
+POST buffers/bridge:b/dead_letters/skip
 POST buffers/bridge:b/dead_letters/resend
 DELETE buffers/bridge:b/dead_letters
+POST nodes/SELF/bridges/b/dead_letters/skip
 POST nodes/SELF/bridges/b/dead_letters/resend
 DELETE nodes/SELF/bridges/b/dead_letters
 DELETE data/file/mine.json

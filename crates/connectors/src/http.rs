@@ -9,7 +9,7 @@ use config::BackEndTls;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::{Request, StatusCode, Uri};
-use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pool, explain};
+use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pause, Pool, explain, retry_after};
 use net::tls::outbound::OutboundTls;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -36,6 +36,8 @@ pub struct Client {
     permits: Semaphore,
     /// The body of a refusal is a part of the answer too.
     needs_every_body: bool,
+    /// `Some` if the client obeys `Retry-After`.
+    pause: Option<Pause>,
 }
 
 /// Status of an answer, and with 200 its body, which is incomplete if it is longer than [`BODY_BYTES_MAX`].
@@ -49,7 +51,14 @@ impl Client {
     pub fn new(url: &Uri, tls: &BackEndTls, limits: TimeLimits, size: usize) -> Result<Client, String> {
         let pool = Pool::new(url, || OutboundTls::lenient(tls))?;
         let permits = Semaphore::new(size.min(Semaphore::MAX_PERMITS));
-        Ok(Client { pool, first_address: AtomicUsize::new(0), limits, permits, needs_every_body: false })
+        Ok(Client {
+            pool,
+            first_address: AtomicUsize::new(0),
+            limits,
+            permits,
+            needs_every_body: false,
+            pause: None,
+        })
     }
 
     /// Sends a request and returns the answer. The time limit begins when a connection is free: a slow service answers one
@@ -59,6 +68,7 @@ impl Client {
     /// The reason why there is none.
     pub async fn send(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
         let _permit = self.permits.acquire().await;
+        self.pause.iter().try_for_each(Pause::check)?;
         let first_address = self.first_address.load(Ordering::Relaxed);
         let answer = timeout(self.limits.answer, self.send_on_any(request)).await;
         let answer = answer.unwrap_or_else(|_| Err(format!("{TIME_OUT} {:?}", self.limits.answer)));
@@ -96,6 +106,9 @@ impl Client {
     ) -> Result<Answer, String> {
         let response = connection.send(request).await.map_err(|why| explain(&why))?;
         let status = response.status();
+        if let Some((pause, header)) = self.pause.as_ref().zip(response.headers().get("retry-after")) {
+            pause.note(status.as_u16(), retry_after(header.as_bytes()));
+        }
         if status == StatusCode::OK || self.needs_every_body {
             return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into()));
         }

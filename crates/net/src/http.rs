@@ -7,8 +7,10 @@ mod client;
 mod framing;
 pub mod pipelined;
 mod pool;
+mod retry_after;
 #[cfg(test)]
 mod tests;
 
 pub use client::{Client, Request};
 pub use pool::{BODY_BYTES_MAX, ConnectError, Connection, Pool, Response, explain};
+pub use retry_after::{Pause, retry_after};

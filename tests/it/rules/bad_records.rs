@@ -93,3 +93,39 @@ fn the_web_hook_has_a_time_limit_and_a_time_to_live() {
     load(&node, &url, "message.publish", "web.hook.request_timeout = 70ms\nweb.hook.request_ttl = 1ms");
     becomes(Value::from(1), || status("dropped"));
 }
+
+#[test]
+fn an_operator_turns_the_oldest_record_into_a_dead_letter() {
+    let mut node = Node::new();
+    node.set("mqtt.session_durability", "quorum");
+    node.set("mqtt.session_quorum_wait", "30s");
+    let mut device = node.start().client("device");
+    for id in ["best_effort", "at_least_once"] {
+        let receiver = refused_with(&node, id, 404, id);
+        let skip = || data(&node, &format!("POST rules/{id}/dead_letters/skip"), Value::Null)["count"].take();
+        assert_eq!(skip(), 0);
+        ["first", "second"].into_iter().for_each(|payload| device.publish(id, payload, 1));
+        until("an attempt has failed", || metric(&node, id, "retried") > 0);
+        assert_eq!(skip(), 1);
+        gives_up_a_record(&node, id);
+        let letter = &get(&node, &format!("rules/{id}/dead_letters"))[0];
+        assert!(letter["payload"] == "first" && letter["error"].to_string().contains("404"), "{letter}");
+        receiver.answer_with(200);
+        receiver.gets(&["200 POST", "second"]);
+    }
+}
+
+#[test]
+fn no_request_follows_retry_after_until_the_resource_is_changed() {
+    let node = started();
+    let receiver = refused_with(&node, "r", 429, "best_effort");
+    node.client("first").publish("r", "ask for a pause", 1);
+    until("the pause has begun", || get(&node, "rules/r").to_string().contains("Retry-After"));
+    receiver.answer_with(200);
+    node.client("second").publish("r", "reading", 1);
+    let retried = metric(&node, "r", "retried");
+    until("further attempts are due", || metric(&node, "r", "retried") > retried + 3);
+    assert_eq!(receiver.accepted(), [""; 0]);
+    data(&node, "PUT resources/r", json!({"config": {"url": receiver.url, "pool_size": 2}}));
+    receiver.gets(&["200 POST", "reading"]);
+}

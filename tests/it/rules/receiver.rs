@@ -66,7 +66,12 @@ impl Receiver {
             self.requests.lock().unwrap().push(format!("{status} {request}"));
             // With this answer it passes for a ClickHouse server.
             let body = if request.ends_with("SELECT 1") { "1" } else { "" };
-            write!(stream.get_mut(), "HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
+            let pause = if request.contains("ask for a pause") { "retry-after: 3000\r\n" } else { "" };
+            write!(
+                stream.get_mut(),
+                "HTTP/1.1 {status} X\r\n{pause}content-length: {}\r\n\r\n{body}",
+                body.len()
+            )?;
         }
     }
 }

@@ -20,15 +20,19 @@ const WEB_HOOK: &str = "web_hook";
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/buffers/{name}/dead_letters" list(Holder::Buffer), "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
     POST "/api/v4/buffers/{name}/dead_letters/resend" resend(Holder::Buffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
+    POST "/api/v4/buffers/{name}/dead_letters/skip" skip(Holder::Buffer), "Turns the oldest waiting record of a buffer into a dead letter." -> DeadLetterCount;
     DELETE "/api/v4/buffers/{name}/dead_letters" delete(Holder::Buffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
     GET "/api/v4/rules/{id}/dead_letters" list(Holder::Rule), "Lists the dead letters of all buffers of a rule." -> Listing<RefusedRecord>;
     POST "/api/v4/rules/{id}/dead_letters/resend" resend(Holder::Rule), "Sends the refused records of a rule again." -> DeadLetterCount;
+    POST "/api/v4/rules/{id}/dead_letters/skip" skip(Holder::Rule), "Turns the oldest waiting record of a rule into a dead letter." -> DeadLetterCount;
     DELETE "/api/v4/rules/{id}/dead_letters" delete(Holder::Rule), "Deletes the refused records of a rule." -> DeadLetterCount;
     GET "/api/v4/web_hook/dead_letters" list(Holder::WebHook), "Lists the dead letters of the buffer web_hook, with their whole bodies." -> Listing<RefusedRecord>;
     POST "/api/v4/web_hook/dead_letters/resend" resend(Holder::WebHook), "Posts the refused events again." -> Done;
+    POST "/api/v4/web_hook/dead_letters/skip" skip(Holder::WebHook), "Turns the oldest waiting event into a dead letter." -> DeadLetterCount;
     DELETE "/api/v4/web_hook/dead_letters" delete(Holder::WebHook), "Deletes the refused events." -> Done;
     GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" list(Holder::Bridge), "Lists the dead letters of the buffer bridge:NAME on one node." -> Listing<RefusedRecord>;
     POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" resend(Holder::Bridge), "Queues the refused messages again." -> Done;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/skip" skip(Holder::Bridge), "Turns the oldest waiting message into a dead letter." -> DeadLetterCount;
     DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" delete(Holder::Bridge), "Deletes the refused messages." -> Done;
 };
 
@@ -40,6 +44,9 @@ query_table! {
         |admin| local(admin, named(admin, &name).await, part, TEXT_CHARS_MAX).await;
     "ResendBufferDeadLetters" ResendOfBuffer(name: String) -> Changed = |admin| change(named(admin, &name).await, Queue::resend_dead_letters).await;
     "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> Changed = |admin| change(named(admin, &name).await, Queue::delete_dead_letters).await;
+    "HeadAge" HeadAge(name: String, is_rule: bool) -> Option<u64> = |admin| with_oldest_head(admin, &name, is_rule).await.map(|(age_ms, _)| age_ms);
+    "SkipHead" SkipHead(name: String, is_rule: bool) -> bool =
+        |admin| with_oldest_head(admin, &name, is_rule).await.is_some_and(|(_, queue)| queue.skip_head());
     "WebHookDeadLetters" ListOfWebHook(part: Part) -> Slice<RefusedRecord> = |admin| local(admin, named(admin, WEB_HOOK).await, part, usize::MAX).await;
     /// Only release 0.3 sends this query and the following ones.
     "ResendWebHookDeadLetters" ResendOfWebHook -> Changed = |admin| change(named(admin, WEB_HOOK).await, Queue::resend_dead_letters).await;
@@ -143,6 +150,26 @@ async fn delete(admin: &Admin, holder: Holder, request: Request) -> Result<Answe
         Holder::Rule => query::all(admin, nodes, Delete(name)).await?,
         _ => query::all(admin, nodes, DeleteOfBuffer(name)).await?,
     })
+}
+
+/// Skips one record in all. The heads of the other nodes and actions may be good records.
+async fn skip(admin: &Admin, holder: Holder, request: Request) -> Result<Answer> {
+    let ((nodes, name), is_rule) = (holder.find(admin, &request).await?, matches!(holder, Holder::Rule));
+    let ages = query::all(admin, nodes, HeadAge(name.clone(), is_rule)).await?;
+    let has_skipped = match ages.into_iter().filter_map(|(node, age_ms)| Some((age_ms?, node))).max() {
+        Some((_, node)) => query::one(admin, Scope::Node(node), SkipHead(name, is_rule)).await?,
+        None => false,
+    };
+    Answer::data(&DeadLetterCount { count: has_skipped.into() })
+}
+
+/// Returns the queue of a rule or a name whose first record is the oldest, with the age of that record.
+async fn with_oldest_head(admin: &Admin, name: &str, is_rule: bool) -> Option<(u64, Queue)> {
+    let queues = if is_rule { of_rule(admin, name) } else { named(admin, name).await };
+    queues
+        .into_iter()
+        .filter_map(|(_, queue)| Some((queue.head_age_ms()?, queue)))
+        .max_by_key(|(age_ms, _)| *age_ms)
 }
 
 fn of_rule(admin: &Admin, rule: &str) -> Queues {

@@ -16,6 +16,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "buffers dead-letters <Name>" => |call| call.print_list(&path(call), dead_letter_line), "List the records that a receiver has refused";
     "buffers dead-letters <Name> resend" => |call| change(call, Method::POST, "/resend", "resent"), "Send all of them again";
     "buffers dead-letters <Name> delete" => |call| change(call, Method::DELETE, "", "deleted"), "Delete all of them";
+    "buffers dead-letters <Name> skip" => |call| change(call, Method::POST, "/skip", "made"), "Turn the oldest waiting record into one";
 };
 
 fn line(NodeBuffer { node, name, metrics }: &NodeBuffer) -> String {

@@ -19,6 +19,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "rules dead-letters <RuleId>" => dead_letters, "List the records that a receiver has refused";
     "rules dead-letters <RuleId> resend" => |call| change_rule(call, Method::POST, "/dead_letters/resend"), "Send them again";
     "rules dead-letters <RuleId> delete" => |call| change_rule(call, Method::DELETE, "/dead_letters"), "Delete them";
+    "rules dead-letters <RuleId> skip" => |call| change_rule(call, Method::POST, "/dead_letters/skip"), "Turn the oldest waiting record into one";
     "rule-actions list" => |call| list(call, "actions", action_line), "List the types of actions";
     "rule-actions show <ActionId>" => |call| show(call, "actions", action_line), "Show a type of action";
     "resources create <Type> [Options]" => create_resource, "Create a resource. Options: -i Id, -c Config (a JSON object), -d Description";

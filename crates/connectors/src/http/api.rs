@@ -9,6 +9,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{HOST, HeaderValue};
 use hyper::{HeaderMap, Request, Uri};
+use net::http::Pause;
 use url::{Position, Url, form_urlencoded};
 
 use super::Client;
@@ -57,7 +58,7 @@ impl Api {
         };
         let client = Client::new(&origin, tls, TimeLimits { connect: limit, answer: limit }, size)?;
         let api = Api {
-            client: Client { needs_every_body: true, ..client },
+            client: Client { needs_every_body: true, pause: Some(Pause::default()), ..client },
             host,
             path: url.path().trim_end_matches('/').to_owned(),
             headers: HeaderMap::from_iter([(HOST, header)]),

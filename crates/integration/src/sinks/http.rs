@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use config::BackEndTls;
-use net::http::ConnectError;
 use net::http::pipelined::{Answer, Break, Connection, Endpoint, Requests, StatusCode};
+use net::http::{ConnectError, Pause};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -57,6 +57,8 @@ pub struct HttpSink {
     depth: Mutex<Depth>,
     /// A request has got no answer since the last probe that the server has passed.
     was_silent: AtomicBool,
+    /// It holds for all queues.
+    pause: Pause,
 }
 
 impl HttpSink {
@@ -79,6 +81,7 @@ impl HttpSink {
             first_address: AtomicUsize::new(0),
             depth: Mutex::default(),
             was_silent: AtomicBool::new(false),
+            pause: Pause::default(),
         })
     }
 
@@ -89,6 +92,9 @@ impl HttpSink {
             return vec![Outcome::Rejected("the record is no HTTP request".into())];
         }
         let _permit = self.permits.acquire().await;
+        if let Err(why) = self.check_pause() {
+            return vec![Outcome::Retry(why); requests.len()];
+        }
         let requests = &requests[..requests.len().min(self.limits().batch_max)];
         // Only a connection that has stayed open after an answer gets several requests.
         if requests.len() > 1
@@ -97,6 +103,10 @@ impl HttpSink {
             return self.send_pipelined(connection, requests).await;
         }
         vec![self.send_alone(&requests[0]).await]
+    }
+
+    fn check_pause(&self) -> Result<(), String> {
+        self.pause.check().map_err(|why| format!("{} {why}", self.endpoint.host))
     }
 
     async fn send_pipelined(&self, connection: Connection, requests: &[Request<'_>]) -> Vec<Outcome> {
@@ -176,6 +186,7 @@ impl HttpSink {
         let mut answers = Vec::with_capacity(count);
         let requests = Requests { bytes: &bytes, count, limit: self.options.request_timeout, on_wait };
         let ended = connection.exchange(requests, &mut answers).await;
+        answers.iter().for_each(|answer| self.pause.note(answer.status, answer.retry_after));
         if connection.is_reusable() {
             let mut depth = self.depth.lock();
             depth.is_proven |= count > 1 && answers.iter().all(|answer| answer.status < 300);
@@ -235,6 +246,7 @@ impl Sink for HttpSink {
     /// The status of an answer has said whether the server is sick. So only silence needs a further request.
     fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
+            self.check_pause()?;
             if self.was_silent.load(Ordering::Relaxed) {
                 self.ask_for_options().await?;
                 self.was_silent.store(false, Ordering::Relaxed);

@@ -1,10 +1,12 @@
 //! Finds the status and the end of each response in a stream of bytes (RFC 9112, 6.3). Bodies are skipped.
 
 use std::mem::MaybeUninit;
+use std::time::Duration;
 
 use httparse::{ParserConfig, Status};
 
 use super::pool::HEADERS_MAX;
+use super::retry_after::retry_after;
 
 /// A response whose head is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +14,8 @@ pub struct Answer {
     pub status: u16,
     /// The server reads no further request on this connection.
     pub is_last: bool,
+    /// The header of that name, if the status is an error.
+    pub retry_after: Option<Duration>,
 }
 
 /// The part of a response that comes next.
@@ -86,7 +90,9 @@ fn head(bytes: &[u8], answers: &mut Vec<Answer>) -> Result<(usize, Part), &'stat
     let says = |word: &[u8]| words("connection").any(|it| it.eq_ignore_ascii_case(word));
     let is_last =
         body == Part::UntilClose || says(b"close") || (response.version == Some(0) && !says(b"keep-alive"));
-    answers.push(Answer { status, is_last });
+    let asked =
+        response.headers.iter().find(|it| status >= 400 && it.name.eq_ignore_ascii_case("retry-after"));
+    answers.push(Answer { status, is_last, retry_after: asked.and_then(|header| retry_after(header.value)) });
     Ok((length, body))
 }
 

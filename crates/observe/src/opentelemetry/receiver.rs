@@ -1,6 +1,6 @@
 //! Requests to a receiver, with the rules of OTLP/HTTP for failures, throttling and partial success.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use config::OpenTelemetry;
 use config::value::without_login;
@@ -97,7 +97,7 @@ impl<'a> Receiver<'a> {
             partial_success(&body).map_or((Outcome::Accepted, why), |why| (Outcome::Partial, why))
         } else if RETRYABLE.contains(&answer.status().as_u16()) {
             self.pause(
-                answer.headers().get("retry-after").and_then(|value| retry_after(value.to_str().ok()?)),
+                answer.headers().get("retry-after").and_then(|value| http::retry_after(value.as_bytes())),
             );
             (Outcome::Retry, why)
         } else {
@@ -113,12 +113,6 @@ impl<'a> Receiver<'a> {
         let backoff = self.backoff * (256 + u32::from(jitter)) / 512;
         self.paused_until = Instant::now() + asked.unwrap_or(backoff).min(RETRY_AFTER_MAX);
     }
-}
-
-/// Reads seconds or a date (RFC 9110, 10.2.3).
-fn retry_after(text: &str) -> Option<Duration> {
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
-    text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 /// Describes the `partialSuccess` of an answer. An empty one is a full success.

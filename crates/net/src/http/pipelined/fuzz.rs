@@ -30,7 +30,10 @@ fn response(random: &mut Random) -> (String, Answer) {
         }
     };
     let interim = random.choose(&["", "", "HTTP/1.1 100 Continue\r\n\r\n"]);
-    (format!("{interim}HTTP/1.{version} {status} X\r\n{connection}{rest}"), Answer { status, is_last })
+    (
+        format!("{interim}HTTP/1.{version} {status} X\r\n{connection}{rest}"),
+        Answer { status, is_last, retry_after: None },
+    )
 }
 
 /// Returns the answers to so many requests, and the end of the exchange.
