@@ -114,7 +114,7 @@ async fn a_missing_right_or_topic_is_named_and_its_repair_is_noticed() {
     mock.topic_error("t", RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
     assert!(probe.check().await.unwrap_err().starts_with("topic t: UnknownTopic"));
     let report = send(&producer, "x").await;
-    assert!(report.starts_with("Failed(\"topic t: UnknownTopic"), "{report}");
+    assert!(report.starts_with("NoTopic(\"topic t: UnknownTopic"), "{report}");
     mock.topic_error("t", RD_KAFKA_RESP_ERR_NO_ERROR).unwrap();
     assert_eq!((send(&producer, "x").await.as_str(), probe.check().await), ("Delivered", Ok(())));
 }
