@@ -332,3 +332,65 @@ fn a_subscription_that_is_removed_from_the_file_ends_at_the_other_broker() {
     ["t/old", "t/new"].into_iter().for_each(|topic| there.publish(topic, "x", 1));
     assert_eq!(next(&mut here).topic, "t/new");
 }
+
+#[test]
+fn equal_messages_arrive_from_a_broker_that_returns_none_and_echoes_are_dropped() {
+    for echoes in [false, true] {
+        let (mut node, mut hub) = (new_node(), Node::new());
+        hub.set("zone.external.ignore_loop_deliver", &(!echoes).to_string());
+        let settings = lines("b", hub.start().mqtt().port(), BOTH_WAYS);
+        reload(node.start(), &settings);
+        let mut sides = [&node, &hub].map(|side| subscribed(side.connect("reader"), "both/#"));
+        let mut writers = [&node, &hub].map(|side| side.client("writer"));
+        let mut publish = |side: usize, word: &str| {
+            writers[side].publish("both/lamp", word, 1);
+            assert_eq!(sides.each_mut().map(|side| next(side).text()), [word; 2], "echoes: {echoes}");
+        };
+        publish(0, "ON");
+        reaches(&node, "/echoes", json!(echoes));
+        for word in ["ON", "OFF", "OFF", "ON"] {
+            [1, 0, 1].into_iter().for_each(|side| publish(side, word));
+        }
+        publish(1, "end");
+    }
+}
+
+#[test]
+fn neither_a_bridge_nor_a_source_publishes_to_sys_or_loses_a_delayed_message() {
+    let mut node = new_node();
+    node.env("EMQX_LOADED_MODULES", "emqx_mod_delayed");
+    node.set("module.delayed.max_delayed_messages", "1");
+    let mut hub = Node::new();
+    hub.env("EMQX_LOADED_MODULES", "emqx_mod_presence");
+    fs::write(hub.root.join("etc/acl.conf"), "{allow, all}.\n").unwrap();
+    hub.start();
+    let from_hub = |topic: &str| {
+        api(&hub, "POST mqtt/publish", &json!({"topic": topic, "payload": "x", "qos": 1}).to_string())
+    };
+    let filters = "subscription.1.topic = $SYS/bridge; subscription.2.topic = $delayed/+/bridge/#; subscription.2.qos = 1";
+    reload(node.start(), &lines("b", hub.mqtt().port(), filters));
+    let filters =
+        ["$SYS/source", "$delayed/+/source/#", "$delayed/+/$SYS/source"].map(|topic| json!({"topic": topic}));
+    let config = json!({"address": hub.mqtt().to_string(), "subscription_opts": filters});
+    api(
+        &node,
+        "POST resources",
+        &json!({"id": "s", "type": "mqtt_subscriber", "config": config}).to_string(),
+    );
+    wait_for("all subscriptions", || api(&hub, "GET subscriptions", "").as_array().unwrap().len() == 5);
+
+    let mut reader = subscribed(node.connect("reader"), "+/later/#");
+    for topic in
+        ["$SYS/bridge", "$SYS/source", "$delayed/1/$SYS/source", "$delayed/x/bridge/1", "$delayed/x/source/1"]
+    {
+        from_hub(topic);
+    }
+    let mut topics = Vec::from_iter(["bridge/later/1", "bridge/later/2", "source/later/1", "source/later/2"]);
+    topics.iter().for_each(|topic| _ = from_hub(&format!("$delayed/1/{topic}")));
+    while !topics.is_empty() {
+        let arrived = next(&mut reader).topic;
+        topics.retain(|topic| *topic != arrived);
+    }
+    assert_eq!(api(&node, "GET resource_status/s", "")["source"]["failed"], 3);
+    assert_eq!(api(&node, "GET metrics", "")[0]["metrics"]["bridge.mqtt.message_failed"], 2);
+}

@@ -4,6 +4,7 @@
 mod absent;
 mod buffers;
 mod crowds;
+mod dead_letters;
 mod delayed;
 mod disk;
 mod events;

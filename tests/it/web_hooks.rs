@@ -266,3 +266,37 @@ fn a_node_with_an_invalid_web_hook_starts_and_tells_the_cause() {
     load(&node, &Receiver::url(&node, "/"), "", "");
     assert!(status(&node)["active"] == true && status(&node)["error"].is_null());
 }
+
+#[test]
+fn an_invalid_rule_line_is_an_alarm_until_it_is_corrected() {
+    let mut node = Node::new();
+    node.env("EMQX_LOADED_PLUGINS", PLUGIN);
+    configure(
+        &node,
+        PLUGIN,
+        "web.hook.url = http://127.0.0.1\nweb.hook.rule.client.connected.1 = {action}\n",
+    );
+    node.start();
+    let alarms = || rest(&node, "GET /alarms/activated", Value::Null).to_string();
+    until_within(LIMIT, "the alarm names the line", || {
+        ["web_hook_invalid", "web.hook.rule.client.connected.1"].iter().all(|text| alarms().contains(text))
+    });
+    load(&node, &Receiver::url(&node, "/"), "", "");
+    until_within(LIMIT, "the alarm ends", || !alarms().contains("web_hook_invalid"));
+}
+
+#[test]
+fn bodies_of_the_web_hook_and_of_an_action_that_lose_bytes_are_counted() {
+    let mut node = Node::new();
+    let (receiver, url) = (Receiver::start(&node, &[]), Receiver::url(&node, "/"));
+    load(node.start(), &url, "message.publish", "");
+    rest(&node, "POST /resources", json!({"id": "web", "type": "web_hook", "config": {"url": url}}));
+    let action = json!({"name": "data_to_webserver", "params": {"$resource": "web"}});
+    rest(&node, "POST /rules", json!({"rawsql": "SELECT payload FROM \"t\"", "actions": [action]}));
+    let mut client = node.client("device");
+    for payload in [&b"21 \xb0C"[..], "\u{fffd}".as_bytes(), b"end"] {
+        client.send_publish("t", payload, 0, false, vec![]);
+    }
+    until_within(LIMIT, "both have posted all", || receiver.bodies(&json!({"payload": "end"})).len() >= 2);
+    assert_eq!(crate::rules::column(&rest(&node, "GET /buffers", Value::Null), "not_utf8"), json!([1, 1]));
+}

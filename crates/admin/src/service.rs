@@ -98,6 +98,7 @@ impl Service {
             node.signal(|event| matches!(event, NodeEvent::LeftCluster)),
         ));
         tasks.spawn_local(admin.rules.clone().keep_applied());
+        tasks.spawn_local(crate::api::rules::open_after_joins(admin.clone()));
         tasks.spawn_local(admin.donor.clone().run());
         tasks.spawn_local(coordinator::run(admin.clone()));
         tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
@@ -132,6 +133,7 @@ impl Service {
     /// Waits for the rules that were made while this node was down. Without them it would acknowledge messages that no sink gets.
     pub async fn catch_up_with_rules(&self) {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
+        crate::api::rules::open_after_join(&self.admin).await;
         if self.admin.node.shared.has_current_log.load(std::sync::atomic::Ordering::Relaxed)
             && tokio::time::timeout(LIMIT, crate::api::rules::catch_up(&self.admin)).await.is_err()
         {

@@ -33,6 +33,11 @@ pub fn target(topic: &str) -> Option<&str> {
     Some(topic.strip_prefix(PREFIX)?.split_once('/')?.1)
 }
 
+/// True if the topic asks for a delay that cannot be given.
+pub fn is_malformed(topic: &str, now: Epoch) -> bool {
+    is_delayed(topic) && parse(topic, now).is_none()
+}
+
 /// The topic and the time of a delayed message; `None` if the topic is malformed, or the time too far in the future.
 pub(crate) fn parse(topic: &str, now: Epoch) -> Option<(&str, Epoch)> {
     let (seconds, topic) = (topic.strip_prefix(PREFIX)?.split_once('/')?.0, target(topic)?);

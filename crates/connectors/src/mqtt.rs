@@ -4,6 +4,7 @@
 //! `session.rs` and its two directions have the protocol, without sockets or a clock. `driver.rs` has the connection.
 
 mod denials;
+mod drain;
 mod driver;
 mod identifiers;
 mod incoming;
@@ -35,6 +36,7 @@ const CLOSED: &str = "the connection was closed by this node";
 pub struct Client {
     unstarted: Mutex<Option<Box<Driver>>>,
     jobs: mpsc::Sender<driver::Job>,
+    drains: mpsc::Sender<oneshot::Sender<()>>,
     /// `None` ends the client.
     wanted: watch::Sender<Option<Wanted>>,
     abandons: Arc<AtomicBool>,
@@ -46,18 +48,20 @@ impl Client {
     /// Without a consumer, messages of the broker are acknowledged and dropped.
     pub fn new(server: Server, options: Options, consumer: Option<Arc<dyn Consumer>>) -> Client {
         let (jobs, job_queue) = mpsc::channel(1);
+        let (drains, drain_queue) = mpsc::channel(1);
         let (wanted, wishes) = watch::channel(Some(Wanted::default()));
         let (reports, status) = watch::channel(Status::Connecting);
         let (hurry, abandons) = (Arc::new(Notify::new()), Arc::<AtomicBool>::default());
         let channels = Channels {
             jobs: job_queue,
+            drains: drain_queue,
             wanted: wishes,
             abandons: abandons.clone(),
             hurry: hurry.clone(),
             status: reports,
         };
         let driver = Box::new(Driver::new(server, options, consumer, channels));
-        Client { unstarted: Mutex::new(Some(driver)), jobs, wanted, abandons, hurry, status }
+        Client { unstarted: Mutex::new(Some(driver)), jobs, drains, wanted, abandons, hurry, status }
     }
 
     pub fn status(&self) -> watch::Receiver<Status> {
@@ -123,6 +127,15 @@ impl Client {
         }
         let why = self.connected().await.err().unwrap_or_else(|| "the connection has ended".into());
         vec![Err(PublishError::Failed(why)); count]
+    }
+
+    /// Returns when the consumer has had all messages that the broker has for this client now, or when the client ends. It needs a
+    /// connection, and a ping during which no message of QoS 1 or 2 arrives. A second call ends the first one.
+    pub async fn drained(&self) {
+        let (reply, done) = oneshot::channel();
+        if self.drains.send(reply).await.is_ok() {
+            let _ = done.await;
+        }
     }
 
     /// Finishes the exchanges in flight for a short time, disconnects, and waits for that.

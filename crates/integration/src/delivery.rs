@@ -17,6 +17,7 @@ mod inbox;
 mod metrics;
 mod options;
 mod queue;
+mod refused_keys;
 mod replicated;
 mod sink;
 #[cfg(test)]
@@ -44,7 +45,7 @@ pub use gate::{Dating, FirstStamps, Gate};
 pub use metrics::{Delays, QueueMetrics};
 use options::Setup;
 pub use options::{OnFailure, QueueOptions, Storage};
-pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, Order, Outcome, Record, SinkLimits, order_key};
+pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, LetterLimit, Order, Outcome, Record, SinkLimits, order_key};
 pub use queue::Queue;
 use queue::{Phase, Shared};
 use replicated::task::ConsumerTask;
@@ -189,13 +190,19 @@ impl Delivery {
         replicated::apply(self.0.log.as_ref(), BufferQuery::Delete(Box::new(is_wanted))).await
     }
 
-    /// The names and metrics of the open queues.
+    /// The names and metrics of the open queues. That for the failed SQL of a rule appears with its first record.
     pub fn queues(&self) -> Vec<(String, QueueMetrics)> {
         let queues = self.0.queues.lock().clone();
         queues
             .iter()
             .filter(|queue| queue.is_open())
-            .map(|queue| (queue.name.clone(), queue.metrics()))
+            .filter_map(|queue| {
+                let metrics = queue.metrics();
+                let is_unused = metrics.success + metrics.failed + metrics.queued + metrics.dead_letters == 0;
+                let is_of_sql =
+                    matches!(queue.setup().options.letter_limit, Some(LetterLimit::KeepNewest(_)));
+                (!(is_of_sql && is_unused)).then(|| (queue.name.clone(), metrics))
+            })
             .collect()
     }
 

@@ -8,6 +8,7 @@
 mod action;
 mod check;
 mod counters;
+mod failed_sql;
 mod host;
 mod naming;
 mod output;
@@ -45,6 +46,7 @@ use rule_set::RuleSet;
 use runner::Runner;
 
 pub use check::{Invalid, check_change, check_resource, check_rule};
+pub use failed_sql::SQL_BUFFER;
 pub use preview::{ActionPreview, Sent};
 pub use sample::sample;
 pub use status::{ActionMetrics, ResourceStatus, RuleMetrics, RuleStatus};
@@ -107,9 +109,12 @@ impl Engine {
     /// also loses its rules when it changes its cluster.
     pub async fn delete_buffers(&self, rule_id: &str, kept: Vec<String>) -> Result<(), String> {
         let id = rule_id.to_owned();
+        let keeps_failed_sql = self.rule(rule_id).is_some_and(|rule| rule.failed_sql.is_some());
         let is_gone = move |name: &str| {
-            name.rsplit_once('/')
-                .is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action))
+            (name.strip_prefix(SQL_BUFFER) == Some(&id) && !keeps_failed_sql)
+                || name
+                    .rsplit_once('/')
+                    .is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action))
         };
         let deleted = self.delivery.delete_replicated(is_gone).await;
         if let records @ 1.. =
@@ -184,11 +189,12 @@ impl Engine {
         self.queues(rule_id).iter().for_each(|(_, queue)| queue.reset_metrics());
     }
 
-    /// The queues of a rule, with the ids of their actions.
+    /// The queues of a rule, with the ids of their actions. That for its failed SQL has an empty id.
     pub fn queues(&self, rule_id: &str) -> Vec<(String, Queue)> {
         let Some(rule) = self.rule(rule_id) else { return Vec::new() };
         rule.all_actions()
             .filter_map(|action| Some((action.id.clone(), action.queue.as_deref()?.clone())))
+            .chain(rule.failed_sql.as_deref().map(|queue| (String::new(), queue.clone())))
             .collect()
     }
 
@@ -226,8 +232,7 @@ impl Engine {
         // A queue that a new version of its action has taken over ignores this.
         retired
             .iter()
-            .flat_map(|rule| rule.all_actions())
-            .flat_map(|action| &action.queue)
+            .flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql))
             .for_each(|queue| queue.delete());
     }
 
@@ -262,9 +267,14 @@ impl Engine {
         rules: Vec<Rule>,
         changed: &BTreeSet<String>,
     ) -> Vec<Arc<RunningRule>> {
-        let Engine { delivery, publisher, .. } = self;
-        let builder =
-            Builder { resources: &running.resources, environment: &self.environment(), delivery, publisher };
+        let Engine { delivery, publisher, memories, .. } = self;
+        let builder = Builder {
+            resources: &running.resources,
+            environment: &self.environment(),
+            delivery,
+            publisher,
+            memories,
+        };
         let mut before = std::mem::take(&mut running.rules);
         for new in rules {
             let id = new.id.clone();

@@ -3,6 +3,7 @@
 
 pub(crate) mod election;
 mod inlet;
+mod publishing;
 mod running;
 
 use std::any::Any;
@@ -11,8 +12,8 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
-pub(crate) use inlet::publish_safely;
 pub use inlet::{Inlet, Report, SourceMetrics};
+pub(crate) use publishing::{publish_safely, publishable};
 pub(crate) use running::{RunningSource, Sources};
 
 /// Its futures run on the thread `sinks`, and may be dropped at any time.

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 
 use node::{Node, Observation};
 use parking_lot::Mutex;
+use serde_json::json;
 
 use crate::delivery::{Delivery, Queue, QueueOptions, Storage};
 use crate::sinks::http::Completing;
@@ -19,6 +20,7 @@ use observer::{Counts, Poster};
 
 /// The name of the queue in alarms and metrics, and of its directory.
 const QUEUE: &str = "web_hook";
+const ALARM: &str = "web_hook_invalid";
 
 /// The web hook of a node, loaded or not.
 pub struct WebHook {
@@ -112,6 +114,13 @@ impl WebHook {
                 why,
                 "emqx_web_hook posts no events until its settings are corrected and it is reloaded"
             );
+            self.node.control.update_alarm(
+                ALARM,
+                json!({ "error": why }),
+                format!("The web hook posts no events: {why}"),
+            );
+        } else {
+            self.node.control.deactivate(ALARM);
         }
         self.state.lock().error = outcome.err();
     }

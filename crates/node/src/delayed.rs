@@ -93,6 +93,11 @@ impl Delayed {
         self.count.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of further messages that may wait.
+    pub fn room(&self) -> u64 {
+        self.messages_max.load(Ordering::Relaxed).saturating_sub(self.count())
+    }
+
     /// Stores a message until it is due. `then` is called when it is on disk, and synced if it has a copy. Returns `false` if too many messages wait.
     pub fn write(
         self: &Arc<Self>,

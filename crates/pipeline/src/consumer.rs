@@ -20,6 +20,7 @@ use mqtt::{Epoch, Now};
 use crate::format;
 use crate::machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 use crate::options::{Capacity, Options, SinkLimits};
+use crate::overflow::{LetterLimit, Overflow};
 use crate::record::{Outcome, Record, Time};
 use crate::stats::OutcomeTimes;
 
@@ -49,6 +50,7 @@ pub struct ConsumerOptions {
     pub fetch_ms: u64,
     /// The limit of the buffer in the Raft log.
     pub bytes_max: u64,
+    pub letter_limit: LetterLimit,
     /// New records go to the buffer. Otherwise the consumer looks only once for records from an earlier time.
     pub is_replicated: bool,
 }
@@ -65,6 +67,10 @@ pub enum ConsumerEffect {
     CheckSink,
     /// Gives a record that has become a dead letter to the fallbacks, with the cause.
     Failed(Record, Cow<'static, str>),
+    /// New records of these keys are refused from now on, as they have taken the dead letters beyond their limit.
+    RefuseKeys(Vec<u64>),
+    /// No key is refused any more.
+    AdmitKeys,
     UpdateAlarms,
 }
 
@@ -91,6 +97,7 @@ pub struct Consumer {
     report: Option<(u64, usize)>,
     rewind: Option<Rewind>,
     check: SinkCheck,
+    overflow: Overflow,
     tick_at: Now,
     drops: (u64, &'static str),
 }
@@ -151,6 +158,7 @@ impl Consumer {
             report: None,
             rewind: None,
             check: SinkCheck::default(),
+            overflow: Overflow::default(),
             tick_at: Now(0),
             drops: (0, BUFFER_FULL),
         }
@@ -212,6 +220,10 @@ impl Consumer {
             if !matches!(answer, BufferAnswer::Applied(_)) {
                 self.begin_rewind(None, time, out);
             }
+        } else if self.overflow.query.take_if(|asked| *asked == query).is_some() {
+            let (keys, deleted) = self.overflow.answered(answer);
+            out.extend((!keys.is_empty()).then_some(ConsumerEffect::RefuseKeys(keys)));
+            self.count_drops(deleted, "newer dead letters have replaced them");
         } else if matches!(self.phase, Phase::Releasing(release, _) if release == query) {
             self.phase = Phase::Closed;
         }
@@ -276,6 +288,16 @@ impl Consumer {
             self.tick(time.now, out);
         }
         self.begin_poll(time.now, out);
+        self.limit_letters(out);
+    }
+
+    fn limit_letters(&mut self, out: &mut Vec<ConsumerEffect>) {
+        if self.overflow.has_ended(self.status, self.options.letter_limit) {
+            out.push(ConsumerEffect::AdmitKeys);
+        }
+        if let Some(query) = self.overflow.next_query(self.status, self.options.letter_limit) {
+            self.overflow.query = Some(self.ask(BufferQuery::DeadLetters(self.buffer.clone(), query), out));
+        }
     }
 
     /// Gives the pipeline an input, and takes its effects.
@@ -317,8 +339,9 @@ impl Consumer {
         if self.poll.map_or(now >= self.poll_at, |(_, asked)| asked == 0 && room > 0) {
             // With nothing at hand it starts at the head, so no record can stay behind the cursor.
             let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed() > 0);
-            let poll =
-                Poll { cursor, room, bytes_max: self.options.bytes_max, reaches_sink: self.check.result };
+            let (bytes_max, letter_bytes_max) =
+                (self.options.bytes_max, self.options.letter_limit.refusing_bytes());
+            let poll = Poll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
             self.poll = Some((self.ask(BufferQuery::Poll(self.buffer.clone(), poll), out), room));
         }
     }

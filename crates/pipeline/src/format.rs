@@ -48,6 +48,11 @@ pub fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter
     })
 }
 
+/// The order key of a record or a dead letter.
+pub(crate) fn key(bytes: &[u8]) -> Option<u64> {
+    bytes.strip_prefix(&[FORMAT])?.first_chunk().copied().map(u64::from_be_bytes)
+}
+
 fn split(created: Epoch, bytes: &[u8]) -> Option<(Record, &[u8])> {
     let (key, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
     let [data, fallback] =

@@ -66,6 +66,7 @@ impl SinkTask {
             read_bytes_min: window_bytes / 32,
             fetch_ms: 10,
             bytes_max,
+            letter_limit: pipeline::LetterLimit::default(),
             is_replicated: true,
         };
         let buffer = Buffer::new("action");
@@ -146,7 +147,10 @@ impl SinkTask {
                         }
                     }
                     ConsumerEffect::CheckSink => out.push(SinkOutput::Check),
-                    ConsumerEffect::Failed(..) | ConsumerEffect::UpdateAlarms => {}
+                    ConsumerEffect::Failed(..)
+                    | ConsumerEffect::RefuseKeys(_)
+                    | ConsumerEffect::AdmitKeys
+                    | ConsumerEffect::UpdateAlarms => {}
                 }
             }
         }

@@ -12,7 +12,7 @@ use crate::rules::receiver::Receiver;
 use crate::rules::{api, becomes, column, data, get};
 
 /// A rule that posts `CLIENT PAYLOAD ID`, with further parameters.
-fn rule(mut params: Value) -> Value {
+pub(super) fn rule(mut params: Value) -> Value {
     let usual = [
         ("$resource", "web"),
         ("delivery", "at_least_once"),
@@ -25,7 +25,7 @@ fn rule(mut params: Value) -> Value {
 }
 
 /// Creates that rule, and a receiver that answers with a status.
-fn posting(node: &Node, status: u16, params: Value) -> Arc<Receiver> {
+pub(super) fn posting(node: &Node, status: u16, params: Value) -> Arc<Receiver> {
     let receiver = Receiver::start();
     receiver.answer_with(status);
     data(node, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": receiver.url}}));
@@ -40,19 +40,19 @@ fn metrics(node: &Node) -> Vec<Value> {
         .unwrap_or_default()
 }
 
-fn total(node: &Node, name: &str) -> Value {
+pub(super) fn total(node: &Node, name: &str) -> Value {
     metrics(node).iter().filter_map(|of_node| of_node[name].as_u64()).sum::<u64>().into()
 }
 
 /// The payloads of a client that the receiver has taken, once for each id.
-fn taken(receiver: &Receiver, client: &str) -> Value {
+pub(super) fn taken(receiver: &Receiver, client: &str) -> Value {
     let mut seen = std::collections::BTreeSet::new();
     let bodies =
         receiver.accepted().into_iter().filter(|body| body.starts_with(client) && seen.insert(body.clone()));
     bodies.map(|body| Value::from(body.split(' ').nth(1))).collect()
 }
 
-fn numbers(range: RangeInclusive<u32>) -> Value {
+pub(super) fn numbers(range: RangeInclusive<u32>) -> Value {
     range.map(|number| number.to_string()).collect()
 }
 
@@ -198,6 +198,45 @@ fn a_node_that_was_down_has_the_rule_before_it_admits_clients() {
     let receiver = posting(&nodes[0], 200, json!({}));
     publish(nodes[2].start(), 1..=3);
     becomes(numbers(1..=3), || taken(&receiver, "publisher"));
+}
+
+#[test]
+fn a_node_that_joins_runs_the_rule_for_its_first_client() {
+    let (first, mut second) = (quorum(1), Node::new());
+    let receiver = posting(&first[0], 200, json!({}));
+    // Many rules take a while to start.
+    for number in 0..20 {
+        let words = Vec::from_iter((0..500).map(|word| format!("payload.a{word} as a{word}"))).join(", ");
+        data(
+            &first[0],
+            "POST rules",
+            json!({"rawsql": format!("SELECT {words} FROM \"u/{number}\""), "actions": []}),
+        );
+    }
+    replicating(&second);
+    second.start();
+    let mut evicted = second.client("evicted");
+    std::thread::scope(|scope| {
+        scope.spawn(|| second.join(&first[0]));
+        evicted.ended();
+        let mut admitted = None;
+        until("the node admits a client", || {
+            admitted = second.connect("first").attempt();
+            admitted.is_some()
+        });
+        admitted.unwrap().publish("t", "1", 1);
+    });
+    becomes(numbers(1..=1), || taken(&receiver, "first"));
+}
+
+#[test]
+fn a_rule_that_is_switched_off_says_that_its_promise_ends() {
+    let node = &quorum(1)[0];
+    posting(node, 200, json!({}));
+    node.ctl(&["rules", "update", "r", "-e", "false"]).has("new messages are acknowledged").ok();
+    let warnings = |change: Value| data(node, "PUT rules/r", change)["warnings"].to_string();
+    assert!(warnings(json!({"enabled": false})).contains("at_least_once does not hold"));
+    assert_eq!(warnings(json!({"enabled": true})), "[]");
 }
 
 #[test]

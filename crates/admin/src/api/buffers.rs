@@ -24,7 +24,7 @@ query_table! {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeBuffer {
     pub node: String,
-    /// `RULE/ACTION`, `web_hook`, `bridge:NAME` or `exhook:NAME`.
+    /// `RULE/ACTION`, `sql:RULE`, `web_hook`, `bridge:NAME` or `exhook:NAME`.
     pub name: String,
     #[serde(flatten)]
     pub metrics: QueueMetrics,

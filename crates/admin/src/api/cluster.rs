@@ -161,6 +161,7 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
         return Answer::data(&plan_join(admin, target).await?);
     }
     let change = change_membership(node, target, Command::Join).await?;
+    super::rules::open_after_join(admin).await;
     replica::until(&node.shards, ReplicaMessage::IsReady).await;
     Answer::data(&change)
 }

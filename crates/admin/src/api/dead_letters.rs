@@ -73,7 +73,7 @@ type Changed = std::result::Result<usize, String>;
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct RefusedRecord {
     node: String,
-    /// The id of the action. The web hook and bridges have none.
+    /// The id of the action. The web hook, bridges and a message on which the SQL has failed have none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     action: String,
     /// Its number for this node and action.
@@ -179,6 +179,10 @@ fn of_rule(admin: &Admin, rule: &str) -> Queues {
 /// Returns the queue with this name, if this node has it.
 async fn named(admin: &Admin, name: &str) -> Queues {
     let Integration { engine, web_hook, bridges, .. } = &*admin.integration;
+    let of_statement = |rule| engine.queues(rule).into_iter().find(|(action, _)| action.is_empty());
+    if let Some(found) = name.strip_prefix(integration::engine::SQL_BUFFER).and_then(of_statement) {
+        return vec![found];
+    }
     let of_plugin = match name.strip_prefix("bridge:") {
         Some(bridge) => bridges.queue(bridge).await,
         None => web_hook.queue().filter(|_| name == WEB_HOOK),

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use integration::definition::{OnActionFailed, Rule};
 use integration::engine::{self, Invalid, RuleStatus};
+use node::NodeEvent;
+use node::control::message::ControlCommand;
 use platform::Clock;
 use rules::Statement;
 use schemars::JsonSchema;
@@ -111,6 +113,9 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let tables = admin.rules.lock().await?;
     let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown("Rule", &id))?;
     let rule = save(admin, &tables, fields.rule(earlier.clone()).map_err(Refusal::bad_arguments)?).await?;
+    if let Some(why) = view::unrecorded(&rule).filter(|_| earlier.enabled) {
+        tracing::warn!(rule = id, why, "a rule with at_least_once is switched off");
+    }
     drop(tables);
     let answer = answer(admin, rule, fields.unknown_in_rule()).await?;
     delete_former_buffers(admin, &id).await?;
@@ -124,6 +129,25 @@ pub(crate) async fn catch_up(admin: &Admin) {
         .is_ok_and(|all| all.windows(2).any(|pair| pair[0] != pair[1]))
     {
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Lets a node that has joined a cluster admit clients, once it runs the rules, the web hook and the bridges of that cluster.
+pub(crate) async fn open_after_join(admin: &Admin) {
+    let control = &admin.node.control;
+    if let Ok(Some(arrived_at)) = control.ask(ControlCommand::AwaitedRules).await {
+        super::settings::rollout::apply_known(admin).await;
+        admin.rules.apply().await;
+        let _ = control.ask(|reply| ControlCommand::RulesRun(arrived_at, reply)).await;
+    }
+}
+
+/// Does that after each join, for as long as it is polled.
+pub(crate) async fn open_after_joins(admin: Arc<Admin>) {
+    let has_changed = admin.node.signal(|event| matches!(event, NodeEvent::RulesChanged));
+    loop {
+        open_after_join(&admin).await;
+        has_changed.notified().await;
     }
 }
 

@@ -53,6 +53,9 @@ const OF_BUFFERS: &[Row<QueueMetrics>] = &[
     ("buffer.failing", Gauge, "1 while records wait and attempts fail.", |it| one(it.is_failing.into())),
     ("buffer.oldest_seconds", Gauge, "Age of the oldest queued record.", |it| Values::One(seconds(it.oldest_ms))),
     ("buffer.dead_letters", Gauge, "Rejected records that are kept.", |it| one(it.dead_letters)),
+    ("buffer.dead_letter_bytes", Gauge, "Bytes of the dead letters in the Raft log.", |it| one(it.dead_letter_bytes)),
+    ("buffer.max_dead_letter_bytes", Gauge, "Limit of the dead letters in the Raft log.", |it| one(it.max_dead_letter_bytes)),
+    ("buffer.not_utf8", Counter, "Records in which U+FFFD has replaced bytes that are not UTF-8.", |it| one(it.not_utf8)),
     ("buffer.delay_seconds", Histogram, "Time from the creation of a record to its delivery.", delays),
 ];
 

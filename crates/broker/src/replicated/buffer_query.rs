@@ -20,7 +20,7 @@ pub enum BufferQuery {
     Close(Arc<Buffer>),
     /// Deletes the buffers whose names pass the test.
     Delete(Box<dyn Fn(&str) -> bool + Send>),
-    /// Only the reporter has dead letters.
+    /// Only the reporter has dead letters, except for [`LetterQuery::Beyond`].
     DeadLetters(Arc<Buffer>, LetterQuery),
 }
 
@@ -33,6 +33,13 @@ pub enum LetterQuery {
     },
     Resend,
     Delete,
+    /// Reads some of those that reach or pass a limit of bytes, the oldest first. `from` is the position at which to go on.
+    Beyond {
+        bytes_max: u64,
+        from: Option<u64>,
+    },
+    /// Deletes the oldest ones, until the rest is within so many bytes. The newest one stays.
+    Trim(u64),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,8 +48,10 @@ pub struct Poll {
     pub cursor: Option<Cursor>,
     /// Bytes of memory for records.
     pub room: u64,
-    /// Records and dead letters of so many bytes fill the buffer.
+    /// Records of so many bytes fill the buffer.
     pub bytes_max: u64,
+    /// From so many bytes of dead letters on, the observers refuse some keys (ADR 0067).
+    pub letter_bytes_max: u64,
     /// The result of a check of the sink, if there was a reason for one.
     pub reaches_sink: Option<bool>,
 }
@@ -85,8 +94,10 @@ pub struct BufferStatus {
     /// Some node has the lease, and does not reach the sink.
     pub is_owner_failing: bool,
     pub records: u64,
-    pub dead_letters: u64,
-    /// Of both.
     pub bytes: u64,
+    pub dead_letters: u64,
+    pub letter_bytes: u64,
+    /// Dead letters leave only from the front, so all known ones are still there while this stays the same.
+    pub first_letter: Option<Mark>,
     pub oldest: Option<Epoch>,
 }

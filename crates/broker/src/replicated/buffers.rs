@@ -9,6 +9,7 @@ use mqtt::Epoch;
 use super::buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};
 use super::item::{Item, Mark};
 use super::notice::{Mode, Notice};
+use super::queue::Queue;
 use super::records::{Buffer, DEAD_LETTERS, RECORDS, put_append, put_create, put_message};
 use super::replica::{Replica, Tag};
 use super::request::{BufferRequest, Extension};
@@ -28,6 +29,8 @@ const READ_BYTES: u64 = 2 << 20;
 const RECORD_BYTES: u64 = 256;
 const LETTERS_MAX: usize = 1_000;
 const SURVEY_MAX: usize = 20_000;
+/// The least number of bytes by which dead letters may pass their limit before the buffer refuses all keys.
+const EXCESS_BYTES_MIN: u64 = 64 << 20;
 
 #[derive(Default)]
 pub(super) struct Consumers {
@@ -114,26 +117,22 @@ impl Replica {
             BufferQuery::Delete(is_wanted) => self.put_deletions(is_wanted, &mut requests),
             BufferQuery::DeadLetters(buffer, what) => {
                 let status = self.inspect(&buffer).0;
-                let slot = self.sessions().find_buffer(&buffer.dead_id).filter(|_| status.is_reporter);
+                let has_them = status.is_reporter || matches!(what, LetterQuery::Beyond { .. });
+                let slot = self.sessions().find_buffer(&buffer.dead_id).filter(|_| has_them);
                 let Some(slot) = slot else {
                     return self.consumers.answers.push((query, BufferAnswer::Applied(0)));
                 };
                 let queue = self.sessions().table[slot].queue();
-                if let LetterQuery::List { skip, limit } = what {
-                    let end = (queue.len() as usize).saturating_sub(skip);
-                    let count = limit.min(LETTERS_MAX).min(end);
-                    let page: Vec<_> = queue.iter(end - count).take(count).collect();
-                    return self.read(
-                        query,
-                        slot,
-                        &within(page.into_iter().rev(), READ_BYTES),
-                        Reading { status, ..Reading::default() },
-                    );
+                if let Some(items) = letters_to_read(&queue, what) {
+                    return self.read(query, slot, &items, Reading { status, ..Reading::default() });
                 }
+                let (count, before) = match what {
+                    LetterQuery::Trim(bytes_max) => oldest_beyond(&queue, bytes_max),
+                    _ => (queue.len(), queue.next),
+                };
                 let to = (what == LetterQuery::Resend).then_some(&*buffer.id);
-                Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before: queue.next, to })
-                    .put(&mut requests);
-                queue.len()
+                Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before, to }).put(&mut requests);
+                count
             }
         };
         if requests.is_empty() {
@@ -217,8 +216,16 @@ impl Replica {
         self.consumers.needs_turn = false;
         for consumer in all.values_mut() {
             let (status, session) = self.inspect(&consumer.buffer);
-            if status.bytes >= consumer.poll.bytes_max {
+            let Poll { bytes_max, letter_bytes_max, .. } = consumer.poll;
+            // The backlog of a refused key may still become dead letters. Only ever new keys take them further.
+            let excess_max = bytes_max.saturating_mul(2).max(EXCESS_BYTES_MIN);
+            if status.bytes >= bytes_max || status.letter_bytes >= letter_bytes_max.saturating_add(excess_max)
+            {
                 full.insert(consumer.buffer.id.clone());
+            }
+            // This entry has the shards ask their observers before each PUBLISH.
+            if status.letter_bytes >= letter_bytes_max {
+                full.insert(consumer.buffer.dead_id.clone());
             }
             let session = session.filter(|_| self.sessions().has_current_rules());
             match session.filter(|_| self.mode == Mode::Ready) {
@@ -254,7 +261,9 @@ impl Replica {
             is_owner_failing: lease.is_failing,
             records: queue.len(),
             dead_letters: dead.as_ref().map_or(0, |dead| dead.len()),
-            bytes: queue.bytes() + dead.map_or(0, |dead| dead.bytes()),
+            bytes: queue.bytes(),
+            letter_bytes: dead.as_ref().map_or(0, |dead| dead.bytes()),
+            first_letter: dead.and_then(|dead| dead.iter(0).next()).map(|item| item.mark()),
             oldest: queue.iter(0).find_map(|item| Some(Epoch(item.stored?.created))),
         };
         (status, Some((slot, lease)))
@@ -340,6 +349,40 @@ impl Replica {
         self.consumers.loads.insert(self.group.load(Some(slot), blobs), (query, reading));
         self.consumers.needs_turn = true;
     }
+}
+
+/// `None` if the query is a change.
+fn letters_to_read(letters: &Queue, what: LetterQuery) -> Option<Vec<Item>> {
+    match what {
+        LetterQuery::List { skip, limit } => {
+            let end = (letters.len() as usize).saturating_sub(skip);
+            let count = limit.min(LETTERS_MAX).min(end);
+            let page: Vec<_> = letters.iter(end - count).take(count).collect();
+            Some(within(page.into_iter().rev(), READ_BYTES))
+        }
+        LetterQuery::Beyond { from: Some(position), .. } => Some(within(letters.since(position), READ_BYTES)),
+        LetterQuery::Beyond { bytes_max, from: None } => {
+            let mut bytes = 0;
+            let is_below = |item: &Item| {
+                bytes += item.bytes();
+                bytes < bytes_max
+            };
+            Some(within(letters.iter(0).skip_while(is_below), READ_BYTES))
+        }
+        LetterQuery::Resend | LetterQuery::Delete | LetterQuery::Trim(_) => None,
+    }
+}
+
+/// The number of dead letters that [`LetterQuery::Trim`] deletes, and the position behind them.
+fn oldest_beyond(letters: &Queue, bytes_max: u64) -> (u64, u64) {
+    let (mut bytes, mut count, mut before) = (letters.bytes(), 0, 0);
+    for item in letters.iter(0) {
+        if bytes <= bytes_max || count + 1 == letters.len() {
+            break;
+        }
+        (bytes, count, before) = (bytes.saturating_sub(item.bytes()), count + 1, item.position + 1);
+    }
+    (count, before)
 }
 
 /// The first items, until their records fill so many bytes of memory.

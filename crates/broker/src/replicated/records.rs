@@ -20,13 +20,13 @@ const BYTES_MAX: usize = 32 << 20;
 #[derive(Debug)]
 pub struct Buffer {
     pub(crate) id: Arc<str>,
-    pub(super) dead_id: String,
+    pub(crate) dead_id: Arc<str>,
     pub(crate) dropped: AtomicU64,
 }
 
 impl Buffer {
     pub fn new(name: &str) -> Arc<Buffer> {
-        let (id, dead_id) = ([RECORDS, name].concat().into(), [DEAD_LETTERS, name].concat());
+        let (id, dead_id) = ([RECORDS, name].concat().into(), [DEAD_LETTERS, name].concat().into());
         Arc::new(Buffer { id, dead_id, dropped: AtomicU64::new(0) })
     }
 
@@ -64,6 +64,8 @@ pub struct Records {
     /// Each with the length of its message, or 0 if that was beyond the limit.
     list: Vec<(Arc<Buffer>, Trigger, usize)>,
     messages: Vec<u8>,
+    /// The places in the list of those whose keys are refused.
+    refused: Vec<usize>,
 }
 
 impl Records {
@@ -76,20 +78,32 @@ impl Records {
         self.list.push((buffer.clone(), self.trigger, self.messages.len() - start));
     }
 
+    /// Lets the last record meet a full buffer.
+    pub fn refuse_last(&mut self) {
+        self.refused.extend(self.list.len().checked_sub(1));
+    }
+
+    pub(crate) fn buffers(&self) -> impl Iterator<Item = &Buffer> {
+        self.list.iter().map(|(buffer, ..)| &**buffer)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    pub(crate) fn has_overflowed(&self) -> bool {
+    /// True if the records of messages are too large to be taken together.
+    pub fn has_overflowed(&self) -> bool {
         self.list.iter().any(|(_, trigger, length)| *length == 0 && *trigger != Trigger::Event)
     }
 
-    /// Takes all records as encoded messages. `None` stands for one that was too large.
-    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, Trigger, Option<&[u8]>)) {
+    /// Takes all records as encoded messages. `None` stands for one that was too large. The flag is set if its key is refused.
+    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, Trigger, Option<&[u8]>, bool)) {
         let mut rest = &self.messages[..];
-        for (buffer, trigger, length) in self.list.drain(..) {
-            take(&buffer, trigger, rest.split_off(..length).filter(|message| !message.is_empty()));
+        for (at, (buffer, trigger, length)) in self.list.drain(..).enumerate() {
+            let message = rest.split_off(..length).filter(|message| !message.is_empty());
+            take(&buffer, trigger, message, self.refused.binary_search(&at).is_ok());
         }
+        self.refused = Vec::new();
         self.messages.clear();
         self.messages.shrink_to(64 << 10);
         self.list.shrink_to(1 << 10);

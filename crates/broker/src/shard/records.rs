@@ -102,12 +102,21 @@ impl Shard {
         self.recording.failure.map_or(Ok(result), Err)
     }
 
+    /// Requests records unless one of their buffers has a blockage, and returns [their batch](Shard::batch_of_records).
+    pub fn log_all_records(&mut self, records: &mut Records) -> Option<u64> {
+        if records.buffers().any(|buffer| self.blockage(buffer).is_some()) {
+            return None;
+        }
+        self.with_all_records(Root::Feature(QoS::AtLeastOnce), |shard| shard.log_records(records)).ok()?;
+        Some(self.batch_of_records())
+    }
+
     /// Requests records for their buffers.
     pub fn log_records(&mut self, records: &mut Records) {
         self.recording.wants_hold |= std::mem::take(&mut records.wants_hold);
         // A message that is too large gets none of its records, as its client will repeat it.
         let is_too_much = self.outbox.is_full() || records.has_overflowed();
-        records.drain(|buffer, trigger, message| {
+        records.drain(|buffer, trigger, message, is_refused| {
             let is_of_message = trigger != Trigger::Event;
             // Subscribers get the message of a feature or a will in any case, so its records may pass the limit.
             let (is_refusable, is_last_copy) = match (self.recording.root, trigger) {
@@ -118,11 +127,15 @@ impl Shard {
                 }
             };
             let outbox = &mut self.outbox;
+            // Observers learn a little later than the shard that the dead letters are below their limit again.
+            let is_refused = is_refused && outbox.full_buffers.contains(&buffer.dead_id);
             let failure = match message {
                 _ if outbox.mode == Mode::Off || (is_refusable && outbox.mode != Mode::Ready) => {
                     DropReason::NoQuorum
                 }
-                _ if !is_last_copy && outbox.full_buffers.contains(&buffer.id) => DropReason::BufferFull,
+                _ if !is_last_copy && (is_refused || outbox.full_buffers.contains(&buffer.id)) => {
+                    DropReason::BufferFull
+                }
                 _ if is_too_much || outbox.scarcity.refuses_buffer(&buffer.id) => DropReason::NoCapacity,
                 _ if outbox.is_crowded() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
                 None => DropReason::NoCapacity,

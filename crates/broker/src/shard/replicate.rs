@@ -147,10 +147,21 @@ impl Shard {
     ) -> Option<u64> {
         let staged = self.outbox.staged_count;
         for message in messages {
-            writes.extend(self.publish_rewritten(&message.view(), None, fx));
+            let write = self.publish_rewritten(&message.view(), None, fx);
+            // Another shard may have taken the last place in the store.
+            if write.is_none() && self.would_delay(message) {
+                self.recording.failure = Some(DropReason::Delayed);
+            }
+            writes.extend(write);
             self.publish_follow_ups(None, fx);
         }
         (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())
+    }
+
+    /// True if a message needs a place in the store of delayed messages.
+    pub fn would_delay(&self, message: &Message) -> bool {
+        let message = message.view();
+        self.is_delayed(message.topic) && !crate::delayed::is_malformed(message.topic, message.created)
     }
 
     /// True if a batch is on a quorum of disks.

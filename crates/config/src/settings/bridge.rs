@@ -21,6 +21,9 @@ settings! {
         /// Tells the other broker that this client is a bridge, so that it keeps retain flags and returns no message. Mosquitto and
         /// FlockMQ know this mode; some brokers refuse the connection.
         bridge_mode: bool = flag, ["bridge.mqtt.$name.bridge_mode": Boolean = "false"];
+        /// For a broker that returns the messages of this bridge only some time after it has acknowledged them. The bridge then drops one
+        /// equal message within 15 to 30 s, whoever has sent it. It has no effect with `mqttv5` or `bridge_mode`.
+        has_late_echoes: bool = flag, ["bridge.mqtt.$name.late_echoes": Boolean = "false"];
         /// `manual` waits for `emqx_ctl bridges start`.
         starts_itself: bool = |it| it.is("auto"), ["bridge.mqtt.$name.start_type": OneOf["manual", "auto"] = "auto"];
         /// Client id at the other broker. In a cluster it needs `${node}`, the name of the node. Without a line it is random.

@@ -61,6 +61,7 @@ impl Status {
 /// The ends of the channels to the handle.
 pub(super) struct Channels {
     pub jobs: mpsc::Receiver<Job>,
+    pub drains: mpsc::Receiver<oneshot::Sender<()>>,
     pub wanted: watch::Receiver<Option<Wanted>>,
     pub abandons: Arc<AtomicBool>,
     pub hurry: Arc<Notify>,
@@ -74,6 +75,8 @@ pub(super) struct Driver {
     channels: Channels,
     /// For the outcomes of the batch that the session has.
     reply: Option<oneshot::Sender<Outcomes>>,
+    /// For the end of [`super::Client::drained`].
+    drained: Option<oneshot::Sender<()>>,
     consumer: Option<Arc<dyn Consumer>>,
     consuming: Option<Consuming>,
     began: Instant,
@@ -94,6 +97,7 @@ impl Driver {
             session,
             channels,
             reply: None,
+            drained: None,
             consumer,
             consuming: None,
             began: Instant::now(),
@@ -194,6 +198,10 @@ impl Driver {
                     self.session.outgoing.begin(batch);
                     self.reply = Some(reply);
                 }
+                Some(reply) = self.channels.drains.recv() => {
+                    self.session.drain.begin();
+                    self.drained = Some(reply);
+                }
                 changed = self.channels.wanted.changed(), if close_at.is_none() => {
                     let wanted = self.channels.wanted.borrow_and_update().clone();
                     match changed.ok().and(wanted) {
@@ -231,7 +239,15 @@ impl Driver {
     }
 
     fn advance(&mut self) -> Result<(), End> {
+        if self.drained.take_if(|reply| reply.is_closed()).is_some() {
+            self.session.drain.cancel();
+        }
         self.session.advance(self.now(), Clock::epoch())?;
+        if self.session.has_drained()
+            && let Some(reply) = self.drained.take()
+        {
+            let _ = reply.send(());
+        }
         if let Some(grants) = self.session.take_grants() {
             self.channels.status.send_replace(Status::Connected(grants));
         }

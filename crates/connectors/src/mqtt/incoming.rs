@@ -52,6 +52,11 @@ impl Incoming {
         self.waiting.is_empty()
     }
 
+    /// True if no message has a place in the inflight window of the broker.
+    pub fn is_settled(&self) -> bool {
+        self.is_empty() && self.unreleased.is_empty()
+    }
+
     pub fn forget_session(&mut self) {
         self.unreleased.clear();
     }

@@ -6,8 +6,9 @@ use mqtt::codec::announced_bytes;
 use mqtt::packet::{
     AckKind, Connack, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe, kind,
 };
-use mqtt::{Epoch, Frame, FrameError, Now, Packet, Properties, Property, Reason};
+use mqtt::{Epoch, Frame, FrameError, Now, Packet, Properties, Property, QoS, Reason};
 
+use super::drain::Drain;
 use super::identifiers::{filter_of, identifier};
 use super::incoming::Incoming;
 use super::options::{Limits, Options, Subscriptions, Wanted, reason_text};
@@ -42,6 +43,7 @@ impl From<Reason> for End {
 pub(super) struct Session {
     pub outgoing: Outgoing,
     pub incoming: Incoming,
+    pub drain: Drain,
     pub limits: Limits,
     /// Bytes for the socket.
     pub out: Vec<u8>,
@@ -79,6 +81,7 @@ impl Session {
         Session {
             outgoing: Outgoing::new(random),
             incoming: Incoming::new(options),
+            drain: Drain::default(),
             limits: Limits::new(options, Properties::NONE),
             out: Vec::new(),
             answer_ms,
@@ -92,6 +95,7 @@ impl Session {
     pub fn connected(&mut self, options: &Options, connack: &Connack<'_>, now: Now) {
         self.limits = Limits::new(options, connack.properties);
         (self.conn, self.out) = (Conn { last_ping: now, ..Conn::default() }, Vec::new());
+        self.drain.connected();
         if !connack.session_present {
             self.outgoing.forget_session();
             self.incoming.forget_session();
@@ -124,6 +128,11 @@ impl Session {
     pub fn take_grants(&mut self) -> Option<Grants> {
         (!self.is_subscribing() && std::mem::take(&mut self.conn.has_new_grants))
             .then(|| self.conn.grants.clone())
+    }
+
+    /// True if the consumer has had all messages that the broker had at [`Drain::begin`].
+    pub fn has_drained(&self) -> bool {
+        self.drain.is_answered() && self.incoming.is_empty()
     }
 
     pub fn wants_input(&self) -> bool {
@@ -172,6 +181,9 @@ impl Session {
             Packet::Publish(packet) => {
                 self.incoming.receive(&packet, epoch)?;
                 self.remove_strays(&packet);
+                if packet.qos > QoS::AtMostOnce {
+                    self.drain.note_window_use();
+                }
             }
             Packet::Ack(ack) if ack.kind == AckKind::Pubrel => {
                 self.incoming.release(ack.packet_id, version, &mut self.out)
@@ -193,7 +205,10 @@ impl Session {
                 self.subscribed.remove(&filter);
                 self.conn.grants.remove(&filter);
             }
-            Packet::Pingresp => self.conn.pinged = None,
+            Packet::Pingresp => {
+                self.conn.pinged = None;
+                self.drain.note_answer();
+            }
             _ => return Err(Reason::ProtocolError.into()),
         }
         Ok(())
@@ -252,6 +267,9 @@ impl Session {
         if self.next_ping().is_some_and(|at| at <= now) {
             self.ping(now);
         }
+        if self.incoming.is_settled() && self.drain.takes_ping() {
+            self.ping(now);
+        }
         if self.conn.requests.is_empty() && !self.conn.changes.is_empty() {
             self.send_changes();
         }
@@ -302,6 +320,7 @@ impl Session {
     fn ping(&mut self, now: Now) {
         Packet::Pingreq.encode(self.limits.version, &mut self.out);
         self.conn.last_ping = now;
+        self.drain.note_ping();
         self.conn.pinged.get_or_insert(now);
     }
 

@@ -306,3 +306,20 @@ fn filters_of_an_earlier_client_are_unsubscribed() {
     session.subscribe(&Wanted { removes_strays: true, ..wanted });
     assert_eq!([through("t", "b"), through("#", "c")].map(|it| session.after(&it)), ["", "Unsubscribe"]);
 }
+
+#[test]
+fn a_broker_is_drained_by_a_ping_during_which_its_window_stays_empty() {
+    let mut session = Session::with(&[]);
+    let consume = |session: &mut Session| {
+        session.incoming.take();
+        session.consumed(Now(0));
+        session.sent_at(0)
+    };
+    session.drain.begin();
+    assert_eq!(session.sent_at(0), "Pingreq");
+    assert_eq!(session.after(&[&publish(1, QoS::AtLeastOnce, b"x")[..], PINGRESP].concat()), "");
+    assert_eq!((consume(&mut session), session.has_drained()), ("Puback 1, Pingreq".into(), false));
+    session.after(&[&publish(0, QoS::AtMostOnce, b"y")[..], PINGRESP].concat());
+    assert!(!session.has_drained());
+    assert_eq!((consume(&mut session), session.has_drained()), (String::new(), true));
+}

@@ -11,7 +11,7 @@ use node::{BlockageOf, Node, Observation, Observer, Subscriber};
 
 use super::setup::Setup;
 use super::status::Counters;
-use crate::delivery::{Queue, Record};
+use crate::delivery::{Queue, Record, order_key};
 use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::target::Mountpoint;
 
@@ -95,10 +95,12 @@ impl Observer for Forwarder {
             self.counters.looped.fetch_add(1, Ordering::Relaxed);
             return;
         }
+        // The key tells whose messages are refused at the limit of the dead letters.
+        let key = if self.has_buffers() { order_key(message.publisher_id()) } else { 0 };
         let message = MessageRef { topic, publisher: b"", ..*message };
         let mut data = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut data);
-        let record = Record { created: now, data: data.into(), ..Record::default() };
+        let record = Record { key, created: now, data: data.into(), ..Record::default() };
         self.records.extend(self.queue.replicate(record, &mut self.replicated));
         self.counters.queued.fetch_add(1, Ordering::Relaxed);
     }
@@ -108,8 +110,8 @@ impl Observer for Forwarder {
     }
 
     fn blockage(&self, event: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
-        let is_linked = event.about().1.is_some_and(|message| message.publisher == broker::linked::PUBLISHER);
-        of(self.queue.buffer().filter(|_| !is_linked)?)
+        let message = event.about().1.filter(|message| message.publisher != broker::linked::PUBLISHER)?;
+        self.queue.blockage(order_key(message.publisher_id()), of)
     }
 
     fn records(&mut self) -> Option<&mut Records> {

@@ -109,6 +109,7 @@ impl Bridge {
             subscriptions: subscriptions
                 .map(|(topic, options)| BridgeSubscription { topic: topic.clone(), qos: options.qos as u8 })
                 .collect(),
+            echoes: self.link.as_ref().and_then(|link| link.sink.own_echoes.as_ref()?.broker_echoes()),
             queue: self.queue.as_ref().map(Queue::metrics).unwrap_or_default(),
         }
     }

@@ -15,6 +15,7 @@ use super::status::{BridgeState, Change, Counters};
 use crate::delivery::Delivery;
 use crate::sinks::mqtt::MqttSink;
 use crate::sinks::mqtt::echoes::Echoes;
+use crate::sinks::mqtt::own_echoes::OwnEchoes;
 use crate::sinks::mqtt::subscribed::Subscribed;
 
 /// A command waits so long for the other broker.
@@ -45,34 +46,42 @@ pub(super) struct Link {
     client: Arc<Client>,
     receiver: Arc<Receiver>,
     delivery: Delivery,
-    announcing: JoinHandle<()>,
-    watching: JoinHandle<()>,
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl Link {
     pub fn open(setup: &Setup, services: &Services) -> Link {
         let Services { node, delivery, counters } = services;
         let listener = format!("{}/{}", node.name, setup.name);
-        let receiver = Arc::new(Receiver::new(
-            &setup.name,
-            setup.broker,
-            &setup.receive_mountpoint,
-            listener.clone(),
-            node,
-            counters.clone(),
-        ));
+        let may_echo = !setup.options.version.is_v5() && !setup.options.bridge_mode;
+        let own_echoes = (may_echo && !setup.has_late_echoes).then(Arc::<OwnEchoes>::default);
+        let receiver = Arc::new(
+            Receiver::new(
+                &setup.name,
+                setup.broker,
+                &setup.receive_mountpoint,
+                listener.clone(),
+                node,
+                counters.clone(),
+            )
+            .with_own_echoes(own_echoes.clone()),
+        );
         let client =
             Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
             clients: vec![client.clone()],
             echoes: Echoes::of(setup.broker),
-            no_local: (setup.options.version.is_v5() || setup.options.bridge_mode).then_some(listener),
+            no_local: (!may_echo || own_echoes.is_some()).then_some(listener),
+            own_echoes: own_echoes.clone(),
             sent: counters.sent.clone(),
         });
         subscribe(&client, &receiver, &setup.subscriptions);
-        let announcing = delivery.spawn(receiver.clone().keep_announced());
-        let watching = delivery.spawn(run(client.clone(), setup.clone(), services.clone()));
-        Link { sink, client, receiver, delivery: delivery.clone(), announcing, watching }
+        let mut tasks = vec![
+            delivery.spawn(receiver.clone().keep_announced()),
+            delivery.spawn(run(client.clone(), setup.clone(), services.clone())),
+        ];
+        tasks.extend(own_echoes.map(|own| delivery.spawn(own.watch(client.clone()))));
+        Link { sink, client, receiver, delivery: delivery.clone(), tasks }
     }
 
     pub fn subscribe(&self, all: &Subscriptions) {
@@ -113,7 +122,7 @@ impl Link {
     }
 
     pub async fn close(self) {
-        for task in [self.announcing, self.watching] {
+        for task in self.tasks {
             task.abort();
             let _ = task.await;
         }

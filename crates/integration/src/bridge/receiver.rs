@@ -18,8 +18,9 @@ use super::status::Counters;
 use crate::delivery::BoxFuture;
 use crate::sinks::mqtt::echoes::{Claim, Listener};
 use crate::sinks::mqtt::mark;
+use crate::sinks::mqtt::own_echoes::OwnEchoes;
 use crate::sinks::mqtt::target::Mountpoint;
-use crate::source::publish_safely;
+use crate::source::{publish_safely, publishable};
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
@@ -35,6 +36,7 @@ pub(crate) struct Receiver {
     publisher: Publisher,
     counters: Arc<Counters>,
     listener: Mutex<Listener>,
+    own_echoes: Option<Arc<OwnEchoes>>,
     /// The running peers, each with the time from which it is asked.
     peers: Mutex<BTreeMap<String, Instant>>,
 }
@@ -56,8 +58,13 @@ impl Receiver {
             publisher: node.publisher(),
             counters,
             listener: Mutex::new(Listener { name: listener, filters: Vec::new() }),
+            own_echoes: None,
             peers: Mutex::default(),
         }
+    }
+
+    pub fn with_own_echoes(self, own_echoes: Option<Arc<OwnEchoes>>) -> Receiver {
+        Receiver { own_echoes, ..self }
     }
 
     /// This node expects echoes for these filters at once, and the peers after the next announcement.
@@ -118,6 +125,11 @@ impl Receiver {
             messages.retain(|_| is_echo.next() != Some(true));
             self.counters.looped.fetch_add((before - messages.len()) as u64, Ordering::Relaxed);
         };
+        let claim_own = |own: &Arc<OwnEchoes>| {
+            self.claim(messages).echoes.into_iter().map(|echo| own.claim(echo)).collect()
+        };
+        let answer = self.own_echoes.as_ref().map(claim_own);
+        remove(messages, answer);
         let answer = self.claim(messages).answer();
         remove(messages, answer);
         let peers = self.peers.lock().clone();
@@ -126,6 +138,14 @@ impl Receiver {
                 let answer = self.ask(&peer, &self.claim(messages)).await;
                 remove(messages, answer);
             }
+        }
+    }
+
+    /// The log gets ever fewer of them.
+    fn count_failed(&self, why: &str) {
+        let total = self.counters.failed.fetch_add(1, Ordering::Relaxed) + 1;
+        if total.is_power_of_two() {
+            tracing::error!(bridge = self.name, why, total, "a bridge drops a message");
         }
     }
 
@@ -141,11 +161,12 @@ impl Consumer for Receiver {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.drop_echoes(&mut messages).await;
-            let report = |why| tracing::error!(bridge = self.name, why, "a bridge drops a message");
+            let report = |why| self.count_failed(why);
             let messages: Vec<_> = messages
                 .into_iter()
                 .filter_map(|message| self.mount_and_mark(&message.view()).map_err(report).ok())
                 .collect();
+            let messages = publishable(&self.node, &messages, |why| self.count_failed(&why));
             publish_safely(&self.node, &self.publisher, &messages).await;
             self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
         })

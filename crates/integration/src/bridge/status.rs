@@ -19,6 +19,9 @@ pub struct BridgeStatus {
     pub error: Option<String>,
     pub forwards: Vec<String>,
     pub subscriptions: Vec<BridgeSubscription>,
+    /// Whether the other broker returns the messages of this bridge, once it has shown that. Only before MQTT 5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub echoes: Option<bool>,
     /// The messages to the other broker.
     pub queue: QueueMetrics,
 }
@@ -49,6 +52,7 @@ pub enum Change {
     DeleteForward(String),
     AddSubscription(BridgeSubscription),
     DeleteSubscription(String),
+    /// Only release 0.3 asks for this change and the next one.
     ResendDeadLetters,
     DeleteDeadLetters,
 }
@@ -66,6 +70,7 @@ pub(crate) struct Counters {
     pub sent: Arc<AtomicU64>,
     pub published: AtomicU64,
     pub looped: AtomicU64,
+    pub failed: AtomicU64,
 }
 
 impl Counters {
@@ -76,6 +81,7 @@ impl Counters {
             ("sent", &*self.sent),
             ("published", &self.published),
             ("looped", &self.looped),
+            ("failed", &self.failed),
         ];
         all.map(|(name, count)| (format!("bridge.mqtt.message_{name}"), count.load(Ordering::Relaxed))).into()
     }

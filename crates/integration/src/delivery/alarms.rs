@@ -42,6 +42,7 @@ pub(super) struct Sample {
     pub oldest_ms: u64,
     pub batch_time: Duration,
     pub dead_letters: u64,
+    pub refused_keys: u64,
     pub dropped: u64,
     pub drop_cause: &'static str,
     pub rejected: u64,
@@ -160,6 +161,17 @@ impl Alarms {
             )
         };
         self.set("dead_letters", (*dead_letters > 0).then(refused));
+
+        let keys = sample.refused_keys;
+        let full = || {
+            (
+                json!({ "buffer": name, "refused_keys": keys }),
+                format!(
+                    "The dead letters of {title} are at their limit, so the messages of {keys} keys are refused"
+                ),
+            )
+        };
+        self.set("dead_letters_full", (keys > 0).then(full));
     }
 
     fn log(&mut self, sample: &Sample, now: Now) {

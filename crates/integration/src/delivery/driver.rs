@@ -327,6 +327,7 @@ impl Driver {
             oldest_ms: age_ms(machine.oldest()),
             batch_time: self.setup.options.batch_time,
             dead_letters: machine.dead_letters().len() as u64,
+            refused_keys: 0,
             dropped: state.dropped_before_reset + stats.dropped,
             drop_cause: self.drop_cause,
             rejected: stats.rejected,

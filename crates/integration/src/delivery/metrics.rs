@@ -30,6 +30,13 @@ pub struct QueueMetrics {
     pub dropped: u64,
     /// Rejected records that are kept.
     pub dead_letters: u64,
+    /// With `at_least_once`: their bytes, and the limit of these.
+    pub dead_letter_bytes: u64,
+    pub max_dead_letter_bytes: u64,
+    /// Order keys whose messages are refused, as they have taken the dead letters beyond that limit.
+    pub refused_keys: u64,
+    /// Records in which U+FFFD has replaced bytes that are not UTF-8.
+    pub not_utf8: u64,
     /// Records wait, and no attempt has succeeded since the last failed one.
     pub is_failing: bool,
     /// The cause of the last failed attempt.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pipeline::{Capacity, ConsumerOptions, Order, Pipeline, Record, SinkLimits, order_key};
+use pipeline::{Capacity, ConsumerOptions, LetterLimit, Order, Pipeline, Record, SinkLimits, order_key};
 
 use super::alarms::Subject;
 use super::gate::Gate;
@@ -37,6 +37,8 @@ pub struct QueueOptions {
     pub storage: Storage,
     /// Bytes of memory, or of files. Beyond them the oldest records are dropped.
     pub bytes_max: u64,
+    /// For the dead letters in the Raft log. `None` refuses keys at `bytes_max`.
+    pub letter_limit: Option<LetterLimit>,
     /// A waiting record is dropped at this age.
     pub ttl: Option<Duration>,
     /// Without it, rejected records become dead letters.
@@ -56,7 +58,7 @@ pub enum Storage {
     /// A directory below `data/buffers` that is named after the queue.
     Disk,
     Directory(PathBuf),
-    /// The Raft log. Its limit refuses publishers, and it keeps all dead letters.
+    /// The Raft log. Its limit refuses publishers.
     Replicated,
 }
 
@@ -69,12 +71,19 @@ impl Default for QueueOptions {
             sync_timeout: None,
             storage: Storage::Memory,
             bytes_max: DEFAULT_BYTES_MAX,
+            letter_limit: None,
             ttl: None,
             on_failure: None,
             level: 0,
             gate: None,
             subject: None,
         }
+    }
+}
+
+impl QueueOptions {
+    pub fn letter_limit(&self) -> LetterLimit {
+        self.letter_limit.unwrap_or(LetterLimit::RefuseKeys(self.bytes_max))
     }
 }
 
@@ -129,6 +138,7 @@ impl Setup {
             read_bytes_min: READ_BYTES_MIN,
             fetch_ms: self.fetch_ms(),
             bytes_max: self.options.bytes_max,
+            letter_limit: self.options.letter_limit(),
             is_replicated: self.options.storage == Storage::Replicated,
         }
     }

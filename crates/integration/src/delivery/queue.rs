@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use broker::DropReason;
 use broker::replicated::{Buffer, LetterQuery, Records};
 use mqtt::Epoch;
-use node::{Buffers, Hold};
+use node::{BlockageOf, Buffers, Hold};
 use parking_lot::Mutex;
 use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, StampOf, Stats, format};
 use platform::Clock;
@@ -80,7 +81,38 @@ impl Queue {
         let Some(buffer) = self.buffer() else { return Some(record) };
         let Record { key, created, data, fallback } = &record;
         out.push(buffer, *created, &[&format::head(*key, data, fallback), data, fallback]);
+        if self.0.shared.replicated.refused.contains(*key) {
+            out.refuse_last();
+        }
         None
+    }
+
+    /// False if [`Queue::blockage`] has nothing for any key.
+    pub fn may_block(&self, of: BlockageOf<'_>) -> bool {
+        self.buffer().is_some_and(|buffer| of(buffer).is_some() || self.0.shared.replicated.refused.has_any())
+    }
+
+    /// The reason why a message with a record of this key has to wait.
+    pub fn blockage(&self, key: u64, of: BlockageOf<'_>) -> Option<DropReason> {
+        of(self.buffer()?).or(self
+            .0
+            .shared
+            .replicated
+            .refused
+            .contains(key)
+            .then_some(DropReason::BufferFull))
+    }
+
+    /// Counts a record in which U+FFFD has replaced other bytes. The log gets ever fewer of them.
+    pub fn count_not_utf8(&self) {
+        let total = self.0.shared.not_utf8.fetch_add(1, Ordering::Relaxed) + 1;
+        if total.is_power_of_two() && total.ilog2().is_multiple_of(4) {
+            tracing::warn!(
+                buffer = self.0.shared.name,
+                total,
+                "A record has lost bytes that are not UTF-8, as JSON cannot carry them: encode such payloads as base64"
+            );
+        }
     }
 
     /// Keeps a hold until the records up to this time have had their first answers, see [`QueueOptions::sync_timeout`].
@@ -104,6 +136,7 @@ impl Queue {
         let mut state = self.0.shared.state.lock();
         state.dropped_before_reset += state.machine.stats.dropped;
         state.machine.stats = Stats::default();
+        self.0.shared.not_utf8.store(0, Ordering::Relaxed);
         self.0.shared.replicated.consumer.lock().pipeline.stats = Stats::default();
     }
 
@@ -199,6 +232,7 @@ pub(super) struct Shared {
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
     is_paused: Arc<AtomicBool>,
+    not_utf8: AtomicU64,
 }
 
 pub(super) struct State {
@@ -255,6 +289,7 @@ impl Shared {
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
             is_paused,
+            not_utf8: AtomicU64::new(0),
         }
     }
 
@@ -305,7 +340,11 @@ impl Shared {
 
     pub fn metrics(&self) -> QueueMetrics {
         let state = self.state.lock();
-        let max_bytes = self.setup().options.bytes_max;
+        let setup = self.setup();
+        let (max_bytes, is_replicated) =
+            (setup.options.bytes_max, setup.options.storage == Storage::Replicated);
+        let max_dead_letter_bytes = if is_replicated { setup.options.letter_limit().bytes() } else { 0 };
+        drop(setup);
         let (machine, inbox) = (&state.machine, self.inbox.lock());
         let dead_letters = machine.dead_letters().len() as u64;
         let mut metrics = QueueMetrics {
@@ -313,6 +352,8 @@ impl Shared {
             dropped: inbox.dropped,
             dead_letters,
             max_bytes,
+            max_dead_letter_bytes,
+            not_utf8: self.not_utf8.load(Ordering::Relaxed),
             ..QueueMetrics::default()
         };
         metrics.add_stats(machine);

@@ -17,6 +17,7 @@ use pipeline::{Consumer, DeadLetter, Pipeline, format};
 use tokio::sync::Notify;
 
 use super::metrics::QueueMetrics;
+use super::refused_keys::RefusedKeys;
 
 /// Time for a request of an operator. It is below that of a query between nodes.
 const REQUEST_LIMIT: Duration = Duration::from_secs(4);
@@ -27,6 +28,7 @@ pub(super) struct Replicated {
     /// `None` without a node.
     pub log: Option<Buffers>,
     pub consumer: Mutex<Consumer>,
+    pub refused: RefusedKeys,
     pub wake: Notify,
 }
 
@@ -34,7 +36,7 @@ impl Replicated {
     pub fn new(name: &str, log: Option<Buffers>, machine: Pipeline) -> Replicated {
         let buffer = Buffer::new(name);
         let consumer = Mutex::new(Consumer::new(buffer.clone(), machine));
-        Replicated { buffer, log, consumer, wake: Notify::new() }
+        Replicated { buffer, log, consumer, refused: RefusedKeys::default(), wake: Notify::new() }
     }
 
     pub fn add_to(&self, metrics: &mut QueueMetrics) {
@@ -44,6 +46,7 @@ impl Replicated {
         if status.is_reporter {
             metrics.add_backlog(status.records, status.bytes, status.oldest);
             metrics.dead_letters += status.dead_letters;
+            (metrics.dead_letter_bytes, metrics.refused_keys) = (status.letter_bytes, self.refused.count());
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use broker::DropReason;
+use node::BlockageOf;
 use platform::log::NOTICE;
 use rules::Value;
 
@@ -12,11 +14,12 @@ use super::run::Run;
 use super::sender::{self, Sender};
 use crate::catalog;
 use crate::component::Behaviour;
-use crate::definition::{Action, Resource};
-use crate::delivery::{Queue, Record};
+use crate::definition::{Action, OnActionFailed, Resource};
+use crate::delivery::{Queue, Record, order_key};
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::former;
+use crate::not_utf8;
 use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
@@ -90,6 +93,17 @@ impl RunningAction {
         })
     }
 
+    /// The reason why the message of a result has to wait for the buffer of this action.
+    pub fn blockage(&self, run: &Run<'_>, of: BlockageOf<'_>) -> Option<DropReason> {
+        let queue = self.queue.as_ref().filter(|queue| queue.may_block(of))?;
+        let key = match &self.effect {
+            Ok(Effect::Send(sender)) => sender.render(run, RecordId::default(), &mut Vec::new()).ok(),
+            _ => None,
+        };
+        // A result that cannot be written has the key of its client.
+        queue.blockage(key.unwrap_or_else(|| order_key(run.origin.client_id.as_bytes())), of)
+    }
+
     fn with_fallback(&self, record: Record, run: &Run<'_>) -> Record {
         if self.fallbacks.is_empty() { record } else { Record { fallback: run.encode(), ..record } }
     }
@@ -111,6 +125,9 @@ impl RunningAction {
             Effect::Send(sender) => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
                 let key = sender.render(run, RecordId::next(*now), scratch)?;
+                if not_utf8::was_replaced(result, scratch) {
+                    queue.count_not_utf8();
+                }
                 let record = self.with_fallback(Record::new(key, *now, scratch), run);
                 output.send(queue, record);
                 if sender.sync_timeout.is_some() {
@@ -127,6 +144,25 @@ impl RunningAction {
 pub(super) fn with_fallbacks(actions: &[RunningAction]) -> impl Iterator<Item = &RunningAction> {
     let mut stack: Vec<_> = actions.iter().rev().collect();
     std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
+}
+
+/// Runs the actions of a rule for each result, and returns the first error.
+pub(super) fn run_actions<'a>(
+    actions: &[RunningAction],
+    on_failure: OnActionFailed,
+    runs: impl Iterator<Item = Run<'a>>,
+    output: &mut Output,
+) -> Result<(), String> {
+    let mut outcome = Ok(());
+    for run in runs {
+        for action in actions {
+            outcome = outcome.and(action.run(&run, output));
+            if outcome.is_err() && on_failure == OnActionFailed::Stop {
+                return outcome;
+            }
+        }
+    }
+    outcome
 }
 
 fn run_fallbacks(fallbacks: &[RunningAction], run: &Run<'_>, output: &mut Output) {

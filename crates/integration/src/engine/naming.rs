@@ -16,6 +16,10 @@ pub(super) fn of_action(rule: &Rule, action: &Action) -> Subject {
     Subject { rule: rule.id.clone(), title }
 }
 
+pub(super) fn of_statement(rule: &Rule) -> Subject {
+    Subject { rule: rule.id.clone(), title: format!("the SQL of rule {}", name_of(rule)) }
+}
+
 /// A generated id is followed by the description.
 fn name_of(rule: &Rule) -> String {
     let description: String =

@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::Buffer;
 use rules::Statement;
 
 use super::action::{Effect, RunningAction, run_late, with_fallbacks};
 use super::counters::Counters;
+use super::failed_sql::{Rerun, SQL_BUFFER};
+use super::host::Memories;
 use super::naming;
 use super::output::Output;
 use super::resource::{RunningResource, Unavailable};
 use super::rule_set::{dating, events_of};
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
 use crate::definition::{Action, Rule};
-use crate::delivery::{Delivery, OnFailure, QueueOptions, Storage};
+use crate::delivery::{Delivery, LetterLimit, OnFailure, Queue, QueueOptions, Storage};
 use crate::environment::Environment;
 use crate::form::Params;
 
@@ -28,6 +29,8 @@ pub(super) struct RunningRule {
     pub statement: Option<Arc<Statement>>,
     pub actions: Arc<[RunningAction]>,
     pub counters: Arc<Counters>,
+    /// For the events on which the statement fails. It takes new ones only while an action has `at_least_once`.
+    pub failed_sql: Option<Arc<Queue>>,
 }
 
 pub(super) struct Builder<'a> {
@@ -36,6 +39,7 @@ pub(super) struct Builder<'a> {
     pub delivery: &'a Delivery,
     /// For fallbacks, which run outside the shards.
     pub publisher: &'a node::Publisher,
+    pub memories: &'a Memories,
 }
 
 /// The place of an action in its rule.
@@ -57,9 +61,9 @@ impl RunningRule {
         self.all_actions().map(|action| &action.counters).chain([&self.counters])
     }
 
-    /// The buffers in the Raft log that get its results, without those of fallbacks.
-    pub fn buffers(&self) -> impl Iterator<Item = &Arc<Buffer>> {
-        self.actions.iter().filter_map(|action| action.queue.as_ref()?.buffer())
+    /// The queue for the events on which the statement fails, if the rule promises to keep them.
+    pub fn promised_queue(&self) -> Option<&Arc<Queue>> {
+        self.failed_sql.as_ref().filter(|queue| queue.buffer().is_some())
     }
 
     pub fn action(&self, id: &str) -> Option<&RunningAction> {
@@ -87,8 +91,13 @@ impl RunningRule {
                 ActionMetrics::new(counters, queue.as_ref().map(|queue| queue.metrics()).unwrap_or_default()),
             )
         };
+        let failed_sql = self.failed_sql.as_ref().map(|queue| queue.metrics()).unwrap_or_default();
         RuleStatus {
-            metrics: RuleMetrics::new(&self.counters),
+            metrics: RuleMetrics {
+                dead_letters: failed_sql.dead_letters,
+                dropped: failed_sql.dropped,
+                ..RuleMetrics::new(&self.counters)
+            },
             actions: self.all_actions().map(metrics).collect(),
         }
     }
@@ -104,7 +113,40 @@ impl Builder<'_> {
             statement.as_ref().is_ok_and(|it| events_of(it.topics()).any(|event| dating(event).is_some()));
         let place = Place { rule: &definition, level: 0, has_stamps };
         let actions = definition.actions.iter().map(|action| self.action(place, action, earlier)).collect();
-        RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition }
+        let rule = RunningRule {
+            statement: statement.ok().map(Arc::new),
+            actions,
+            counters,
+            definition,
+            failed_sql: None,
+        };
+        RunningRule { failed_sql: self.failed_sql(&rule), ..rule }
+    }
+
+    /// Each rule with a buffer has this queue, so that its dead letters outlive a change to `best_effort`.
+    fn failed_sql(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
+        let queues = || rule.all_actions().filter_map(|action| action.queue.as_ref());
+        let bytes_max = queues().map(|queue| queue.options().letter_limit().bytes()).max()?;
+        let is_promised = queues().any(|queue| queue.buffer().is_some());
+        let options = QueueOptions {
+            storage: if is_promised { Storage::Replicated } else { Storage::Memory },
+            letter_limit: Some(LetterLimit::KeepNewest(bytes_max)),
+            subject: Some(naming::of_statement(&rule.definition)),
+            ..QueueOptions::default()
+        };
+        let sink = Rerun {
+            rule_id: rule.definition.id.clone(),
+            statement: rule.statement.clone(),
+            actions: rule.actions.clone(),
+            on_action_failed: rule.definition.on_action_failed,
+            node: self.environment.node.clone(),
+            memories: self.memories.for_another_shard(),
+            publisher: self.publisher.clone(),
+        };
+        self.delivery
+            .open(&format!("{SQL_BUFFER}{}", rule.definition.id), options, Arc::new(sink))
+            .ok()
+            .map(Arc::new)
     }
 
     fn action(&self, place: Place<'_>, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
@@ -196,6 +238,9 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
             Storage::Memory
         },
         bytes_max: params.bytes(limit),
+        letter_limit: Some(params.bytes("max_dead_letter_bytes"))
+            .filter(|bytes| *bytes > 0)
+            .map(LetterLimit::RefuseKeys),
         ttl: ttl
             .or((on_failure.is_some() && !params.is_at_least_once()).then_some(FALLBACK_TTL))
             .filter(|ttl| !ttl.is_zero()),

@@ -8,16 +8,15 @@ use mqtt::{Epoch, Message, MessageRef};
 use node::{BlockageOf, Hold, Observer};
 use rules::{EventType, Input};
 
-use super::action::Effect;
+use super::action::{Effect, run_actions};
 use super::counters::Count;
+use super::failed_sql;
 use super::host::{EventHost, Memories};
 use super::output::Output;
 use super::republish::plain_message;
-use super::rule::RunningRule;
 use super::rule_set::{RuleSet, dating};
 use super::run::Run;
 use crate::component::Origin;
-use crate::definition::OnActionFailed;
 use crate::events::{self, EventColumns, EventState};
 
 /// The publisher of the messages of `rule_engine.events`.
@@ -65,7 +64,7 @@ impl Observer for Runner {
     }
 
     fn has_buffers(&self) -> bool {
-        self.set.rules.iter().any(|rule| rule.buffers().next().is_some())
+        self.set.rules.iter().any(|rule| rule.promised_queue().is_some())
     }
 
     /// Follows the chains of `republish`, up to a limit.
@@ -148,20 +147,25 @@ impl Runner {
         let (message, mut found) = (event.about().1.filter(runs_rules)?, Vec::new());
         self.set.find(EventType::MessagePublish, message.topic, &mut found);
         let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
-        let (input, origin) = (Input::new(&columns), Origin { message: Some(*message), ..Origin::default() });
+        let client_id = event.about().0.map_or("", |client| client.client_id);
+        let (input, origin) =
+            (Input::new(&columns), Origin { client_id, message: Some(*message), ..Origin::default() });
         found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
-            let reason = rule.buffers().find_map(|buffer| of(buffer));
+            let queues = rule.actions.iter().filter_map(|action| action.queue.as_ref());
+            let may_block = queues.chain(&rule.failed_sql).any(|queue| queue.may_block(of));
             let republishing =
                 || rule.actions.iter().filter(|action| matches!(action.effect, Ok(Effect::Republish(_))));
             let statement =
-                rule.statement.as_ref().filter(|_| reason.is_some() || republishing().next().is_some())?;
+                rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;
             let mut host =
                 EventHost { node: self.state.node(), client_id: "", memories: &mut Memories::new() };
-            let results = statement.run(&input, &rule.definition.id, &mut host).ok()?;
-            for run in results.iter().map(|result| Run { result, origin, now, is_indirect: false }) {
+            let Ok(results) = statement.run(&input, &rule.definition.id, &mut host) else {
+                return of(rule.promised_queue()?.buffer()?);
+            };
+            results.iter().map(|result| Run { result, origin, now, is_indirect: false }).find_map(|run| {
                 republishing().for_each(|action| drop(action.attempt(&run, chain)));
-            }
-            reason.filter(|_| !results.is_empty())
+                rule.actions.iter().find_map(|action| action.blockage(&run, of))
+            })
         })
     }
 
@@ -190,11 +194,16 @@ impl Runner {
                     rule.counters.count(Count::Success);
                     let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
                     let runs = results.iter().map(|result| Run { result, origin, now, is_indirect });
-                    run_actions(rule, runs, &mut self.output).map(|()| results.len())
+                    run_actions(&rule.actions, rule.definition.on_action_failed, runs, &mut self.output)
+                        .map(|()| results.len())
                 }
                 Err(fault) => {
                     let fault = fault.to_string();
                     rule.counters.fail(&rule.definition.id, &fault);
+                    if let Some(queue) = rule.promised_queue() {
+                        let event = Run { result: &input.all(), origin, now, is_indirect: false };
+                        self.output.send(queue, failed_sql::record(&event, &fault));
+                    }
                     Err(fault)
                 }
             });
@@ -205,24 +214,6 @@ impl Runner {
 /// The rules for the topic of a linked message have run in the cluster of its publisher.
 fn is_linked(event_type: EventType, message: &MessageRef<'_>) -> bool {
     message.publisher == broker::linked::PUBLISHER && event_type == EventType::MessagePublish
-}
-
-/// Runs the actions for each result, and returns the first error.
-fn run_actions<'a>(
-    rule: &RunningRule,
-    runs: impl Iterator<Item = Run<'a>>,
-    output: &mut Output,
-) -> Result<(), String> {
-    let mut outcome = Ok(());
-    for run in runs {
-        for action in rule.actions.iter() {
-            outcome = outcome.and(action.run(&run, output));
-            if outcome.is_err() && rule.definition.on_action_failed == OnActionFailed::Stop {
-                return outcome;
-            }
-        }
-    }
-    outcome
 }
 
 /// A copy is for another shard, and has none of the work of this one.

@@ -33,6 +33,9 @@ pub struct RuleMetrics {
     pub exception: u64,
     /// Runs that `WHERE` or `INCASE` left without a result.
     pub no_result: u64,
+    /// With `at_least_once`: the events of failed runs that are kept, and those that are not.
+    pub dead_letters: u64,
+    pub dropped: u64,
     /// Runs in the last second.
     pub speed: f64,
     pub speed_max: f64,
@@ -80,6 +83,8 @@ impl RuleMetrics {
             failed: exception + no_result,
             exception,
             no_result,
+            dead_letters: 0,
+            dropped: 0,
             speed: rounded(rate.current),
             speed_max: rounded(rate.max),
             speed_last5m: rounded(rate.average),

@@ -15,6 +15,7 @@ pub enum Format {
     Rabbit = 0x86,
     Object = 0x87,
     ClickHouse = 0x88,
+    FailedSql = 0xfe,
     Unrendered = 0xff,
 }
 

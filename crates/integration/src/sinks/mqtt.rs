@@ -3,6 +3,7 @@
 mod action;
 pub mod echoes;
 pub(crate) mod mark;
+pub(crate) mod own_echoes;
 pub(crate) mod subscribed;
 pub(crate) mod target;
 
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
 pub use action::{BRIDGE_MQTT, DATA_TO_MQTT_BROKER};
 use echoes::Echoes;
+use own_echoes::OwnEchoes;
 
 /// The window slides within a batch, and runs empty at its end.
 pub(crate) const BATCH_MAX: usize = 4_096;
@@ -24,8 +26,10 @@ pub(crate) struct MqttSink {
     /// One for each lane.
     pub clients: Vec<Arc<Client>>,
     pub echoes: Arc<Echoes>,
-    /// The bridge on this connection, if the other broker does not return its messages to it.
+    /// The bridge on this connection, if `echoes` shall not expect its messages there.
     pub no_local: Option<String>,
+    /// Expects them instead, if the other broker may return them.
+    pub own_echoes: Option<Arc<OwnEchoes>>,
     pub sent: Arc<AtomicU64>,
 }
 
@@ -33,7 +37,12 @@ impl MqttSink {
     async fn publish(&self, client: &Client, messages: Vec<Message>) -> Vec<Outcome> {
         // An echo may come before the acknowledgement.
         let expected = self.echoes.expect(&messages, self.no_local.as_deref());
+        let own = self.own_echoes.as_ref().zip(self.no_local.as_ref());
+        let sending = own.map(|(own, bridge)| own.expect(|| self.echoes.at_bridge(&messages, bridge)));
         let results = client.publish(messages).await;
+        if let Some(sending) = sending {
+            sending.finish(|at| results[at].is_ok());
+        }
         self.echoes
             .withdraw(expected.into_iter().filter(|(at, _)| results[*at].is_err()).map(|(_, echo)| echo));
         self.sent.fetch_add(results.iter().flatten().count() as u64, Ordering::Relaxed);

@@ -6,17 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use mqtt::Message;
-use node::{Admission, Node, Phase, Publisher};
+use node::{Node, Phase, Publisher};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-const BUSY_PAUSE: Duration = Duration::from_millis(20);
-/// After a failed write. Connected subscribers get the messages again with each attempt.
-const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+use super::publishing::{publish_safely, publishable};
+
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Publishes the messages of one source, and counts them.
@@ -101,6 +99,7 @@ impl Inlet {
     /// Publishes messages with valid topics in their order, and returns when a client would have got its PUBACK for each. Under
     /// back-pressure it waits without a limit, and on a node that stops it may never return.
     pub async fn publish(&self, messages: &[Message]) {
+        let messages = &publishable(&self.node, messages, |why| self.count_failed(why));
         let count = messages.len() as u64;
         self.metrics.lock().waiting += count;
         let _waiting = Waiting(self, count);
@@ -164,23 +163,5 @@ impl Inlet {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.0.metrics.lock().waiting -= self.1;
-    }
-}
-
-/// Returns when the messages are safe. A node that starts or stops takes nothing, so the other system keeps them.
-pub(crate) async fn publish_safely(node: &Node, publisher: &Publisher, messages: &[Message]) {
-    if messages.is_empty() {
-        return;
-    }
-    loop {
-        if node.phase() == Phase::Running
-            && let Ok(receipt) = publisher.publish(messages.to_vec(), Admission::New).await
-        {
-            if receipt.confirmed().await {
-                return;
-            }
-            sleep(FAILURE_PAUSE).await;
-        }
-        sleep(BUSY_PAUSE).await;
     }
 }

@@ -12,6 +12,7 @@ use super::body::Bodies;
 use super::hooks::HOOKS;
 use crate::delivery::{Queue, Record, order_key};
 use crate::events::EventState;
+use crate::not_utf8;
 
 /// Bytes of bodies after which a batch leaves before the end of its turn, so that the limit of the buffer applies to them.
 const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -71,15 +72,14 @@ impl Observer for Poster {
         if self.notes_publishers {
             self.state.note(event);
         }
-        let (client, message) = event.about();
-        let id = client
-            .map(|client| client.client_id.as_bytes())
-            .or(message.map(|message| message.publisher_id()));
         self.replicated.trigger = event.into();
         self.bodies.of(event, now, &self.state, |hook, body| {
             self.counts[hook].fetch_add(1, Ordering::Relaxed);
             body.write_json(&mut self.json);
-            let record = Record::new(order_key(id.unwrap_or_default()), now, &self.json);
+            if not_utf8::was_replaced(&body, &self.json) {
+                self.queue.count_not_utf8();
+            }
+            let record = Record::new(key_of(event), now, &self.json);
             self.batch.extend(self.queue.replicate(record, &mut self.replicated));
             self.batch_bytes += self.json.len();
             self.json.clear();
@@ -96,7 +96,7 @@ impl Observer for Poster {
 
     fn blockage(&self, event: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
         let is_posted = self.bodies.wants(self.bodies.hooks.of(event)?, event.about().1?);
-        of(self.queue.buffer().filter(|_| is_posted)?)
+        self.queue.blockage(key_of(event), of).filter(|_| is_posted)
     }
 
     fn records(&mut self) -> Option<&mut Records> {
@@ -114,6 +114,13 @@ impl Drop for Poster {
     fn drop(&mut self) {
         self.end_turn();
     }
+}
+
+fn key_of(event: &Event<'_>) -> u64 {
+    let (client, message) = event.about();
+    let id =
+        client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher_id()));
+    order_key(id.unwrap_or_default())
 }
 
 fn has_deliveries(bodies: &Bodies) -> bool {

@@ -74,6 +74,11 @@ impl Control {
             ControlCommand::BackupDir(reply) => answer(reply, self.fx.data.backup_dir()),
             ControlCommand::MoveDataAside(why, reply) => answer(reply, self.move_data_aside(&why)),
             ControlCommand::StartAnew => self.start_anew(),
+            ControlCommand::AwaitedRules(reply) => answer(reply, self.rules_arrived_at()),
+            ControlCommand::RulesRun(arrived_at, reply) => {
+                self.note_rules_run(arrived_at);
+                answer(reply, ());
+            }
             ControlCommand::Records(command) => self.execute_on_records(command),
             ControlCommand::Alarms(command) => execute_on_alarms(&mut self.alarms, command),
         }

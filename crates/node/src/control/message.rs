@@ -117,6 +117,10 @@ pub enum ControlCommand {
     MoveDataAside(cluster::Wipe, Reply<io::Result<oneshot::Receiver<()>>>),
     /// Restarts the cluster machine as that of an empty node, after [`ControlCommand::MoveDataAside`].
     StartAnew,
+    /// The time at which the rules of a joined cluster have arrived, if clients wait for them.
+    AwaitedRules(Reply<Option<mqtt::Now>>),
+    /// The rules of that time run, so clients are admitted.
+    RulesRun(mqtt::Now, Reply<()>),
     Records(RecordCommand),
     Alarms(AlarmCommand),
 }

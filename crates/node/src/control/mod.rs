@@ -124,6 +124,7 @@ pub struct Control {
     has_stored_sessions: bool,
     /// True while this node refuses clients because of a [`cluster::Vacancy`].
     waits_for_join: bool,
+    joined_rules: wipe::JoinedRules,
 }
 
 impl Control {
@@ -163,6 +164,7 @@ impl Control {
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
             has_stored_sessions: parts.has_stored_sessions,
             waits_for_join: false,
+            joined_rules: wipe::JoinedRules::Running,
         };
         let watchers = control.fx.watchers.clone();
         control.alarms.on_change(Box::new(move |alarm| watchers.notify(NodeEvent::Alarm(&alarm))));

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::{Discovery, Wipe};
+use mqtt::Now;
 use tokio::sync::oneshot;
 
 use super::Control;
@@ -19,6 +20,14 @@ use crate::shard::message::ShardCommand;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval of the log lines while the disk delays the deletion.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
+
+/// The rules of the cluster that this node has joined last. Without them it would acknowledge messages that no sink gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JoinedRules {
+    Missing,
+    Arrived(Now),
+    Running,
+}
 
 /// Describes for the log file how a node that is out of its cluster can return.
 fn next_step(discovery: Discovery, discovers: bool) -> &'static str {
@@ -51,10 +60,19 @@ fn log(why: &Wipe, next: &str) {
 }
 
 impl Control {
-    /// Refuses clients while this node waits for a join, and from a wipe until the users and bans of the new cluster are known.
+    /// Refuses clients while this node waits for a join, and from a wipe until the users and bans of the new cluster are known, and its
+    /// rules run.
     pub(super) fn open_or_close(&mut self) {
         let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.vacancy().is_some());
-        let is_closed = self.waits_for_join || self.node.awaits_map(ACCESS);
+        if self.node.awaits_map(ACCESS) {
+            self.joined_rules = JoinedRules::Missing;
+        } else if self.node.members().nth(1).is_none() {
+            self.joined_rules = JoinedRules::Running;
+        } else if self.joined_rules == JoinedRules::Missing {
+            self.joined_rules = JoinedRules::Arrived(self.fx.clock.now());
+            self.fx.watchers.notify(NodeEvent::RulesChanged);
+        }
+        let is_closed = self.waits_for_join || self.joined_rules != JoinedRules::Running;
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);
         if self.waits_for_join && !has_waited {
             self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::DisconnectAll));
@@ -62,6 +80,18 @@ impl Control {
         }
         if was_closed && !is_closed && self.node.members().nth(1).is_none() {
             self.fx.watchers.notify(NodeEvent::LeftCluster);
+        }
+    }
+
+    pub(super) fn rules_arrived_at(&self) -> Option<Now> {
+        if let JoinedRules::Arrived(at) = self.joined_rules { Some(at) } else { None }
+    }
+
+    /// The time tells the rules of this join from those of an earlier one.
+    pub(super) fn note_rules_run(&mut self, arrived_at: Now) {
+        if self.joined_rules == JoinedRules::Arrived(arrived_at) {
+            self.joined_rules = JoinedRules::Running;
+            self.open_or_close();
         }
     }
 

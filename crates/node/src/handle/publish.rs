@@ -31,6 +31,12 @@ impl Publisher {
         published.await.ok().flatten().map(Receipt).ok_or(Busy)
     }
 
+    /// Appends records to their buffers in the Raft log, unless one of these is full or the log has no quorum.
+    pub async fn record(&self, records: broker::replicated::Records) -> Result<Receipt, Busy> {
+        let logged = self.shard.ask(|reply| ShardCommand::LogAllRecords(records, reply));
+        logged.await.ok().flatten().map(Receipt).ok_or(Busy)
+    }
+
     /// Appends records to their buffers in the Raft log, without an acknowledgement.
     pub fn send_records(&self, records: broker::replicated::Records) {
         self.shard.tell(ShardCommand::LogRecords(records));

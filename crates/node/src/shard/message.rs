@@ -295,6 +295,8 @@ pub enum ShardCommand {
     Shrink(Pools),
     /// Records that were made outside the shards.
     LogRecords(broker::replicated::Records),
+    /// See [`crate::Publisher::record`].
+    LogAllRecords(broker::replicated::Records, Reply<Option<oneshot::Receiver<()>>>),
 }
 
 /// The listeners after a change of the settings.

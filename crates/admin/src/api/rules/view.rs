@@ -51,6 +51,7 @@ impl RuleView {
         let statement = admin.integration.engine.statement(&rule.id);
         let mut warnings =
             statement.as_deref().map(|it| warnings_of(it, &rule.actions, resources)).unwrap_or_default();
+        let unrecorded = unrecorded(&rule);
         let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
             secrets::hide_in_rule(rule);
         let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
@@ -58,6 +59,7 @@ impl RuleView {
         if !admin.node.settings().modules.plugins.is_on(PLUGIN) {
             warnings.push(format!("no rule runs on {}, because the plugin {PLUGIN} is off", admin.node.name));
         }
+        warnings.extend(unrecorded.map(str::to_owned));
         let metrics = statuses.iter().map(|(node, status)| OfNode::new(node, &status.metrics)).collect();
         let actions = action_views(actions, &statuses);
         RuleView {
@@ -78,6 +80,14 @@ impl RuleView {
 /// The warnings about a statement, and about the actions that get its results.
 pub(super) fn warnings_of(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
     [statement.warnings(), &integration::warnings::of_actions(statement, actions, resources)].concat()
+}
+
+/// The warning for a disabled rule that has promised `at_least_once`.
+pub(super) fn unrecorded(rule: &Rule) -> Option<&'static str> {
+    (!rule.enabled && rule.all_actions().any(|action| action.params.is_at_least_once())).then_some(
+        "the rule is disabled, so at_least_once does not hold: new messages are acknowledged, but never reach its sinks. \
+         Waiting records are still sent",
+    )
 }
 
 fn action_views(actions: Vec<Action>, statuses: &[(&String, &RuleStatus)]) -> Vec<ActionView> {

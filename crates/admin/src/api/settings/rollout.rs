@@ -96,6 +96,11 @@ pub async fn catch_up(admin: &Admin) {
     if timeout(LIMIT, Members::in_step(admin)).await.is_err() {
         tracing::warn!("clients are let in although other nodes may have newer settings");
     }
+    apply_known(admin).await;
+}
+
+/// Applies the changes that this node has received.
+pub async fn apply_known(admin: &Admin) {
     // An alarm reports a failure.
     let _ = admin.plugins.settings(SettingsJob::Confirm(Edits::new())).await;
 }

@@ -235,6 +235,16 @@ function kinds() {
       text: t("The receiver has refused these records."),
       todo: t("Read their causes under Rules, Buffers. Then resend or delete them."),
     },
+    dead_letters_full: {
+      title: t("The dead letters of a buffer are at their limit"),
+      text: t("The devices that have caused them are refused. Other devices go on."),
+      todo: t("Read their causes under Rules, Buffers. Then resend or delete them."),
+    },
+    web_hook_invalid: {
+      title: t("The web hook has an invalid setting"),
+      text: t("It posts no events."),
+      todo: t("Correct the setting that the alarm names, and reload the plugin."),
+    },
     bridge_down: {
       title: t("A bridge is down"),
       text: t("Records for it wait in their buffers."),

@@ -118,6 +118,8 @@ impl ConsumerTask {
                 self.check = Some(async move { sink.check().await.is_ok() }.boxed());
             }
             ConsumerEffect::Failed(record, cause) => self.setup.fail(&record, &cause),
+            ConsumerEffect::RefuseKeys(keys) => self.shared.replicated.refused.add(keys),
+            ConsumerEffect::AdmitKeys => self.shared.replicated.refused.clear(),
             ConsumerEffect::UpdateAlarms => {
                 let sample = self.sample();
                 self.alarms.update(&sample, now);
@@ -135,6 +137,7 @@ impl ConsumerTask {
             oldest_ms: age_ms(owned.oldest),
             batch_time: self.setup.options.batch_time,
             dead_letters: owned.dead_letters,
+            refused_keys: if owned.is_reporter { self.shared.replicated.refused.count() } else { 0 },
             bytes_max: self.setup.options.bytes_max,
             dropped,
             drop_cause,

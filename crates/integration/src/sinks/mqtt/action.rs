@@ -111,6 +111,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         clients,
         echoes: Echoes::of(address.key()),
         no_local: None,
+        own_echoes: None,
         sent: Arc::default(),
     }))
 }

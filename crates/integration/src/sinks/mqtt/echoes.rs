@@ -1,5 +1,6 @@
 //! An *echo* is a message that this cluster has sent to another broker, and that a subscription of a bridge brings back. The sending
-//! node expects it, and the receiving bridge claims it there and drops it (ADR 0041).
+//! node expects it, and the receiving bridge claims it there and drops it (ADR 0041). `own_echoes.rs` has the echoes that return on the
+//! connection that has sent them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -103,6 +104,18 @@ impl Echoes {
         }
         expected.iter().for_each(|(_, echo)| *state.periods[1].entry(*echo).or_default() += 1);
         expected
+    }
+
+    /// Returns the hashes under which the own subscriptions of a bridge would bring the messages back, with their positions.
+    pub fn at_bridge(&self, messages: &[Message], name: &str) -> Vec<(usize, u64)> {
+        let state = self.0.lock();
+        let Some((listener, _)) = state.listeners.get(name) else { return Vec::new() };
+        let own = messages
+            .iter()
+            .map(Message::view)
+            .enumerate()
+            .filter(|(_, message)| listener.receiver(message.topic) == Some(name));
+        own.map(|(at, message)| (at, fingerprint(name, &message))).collect()
     }
 
     pub fn withdraw(&self, echoes: impl Iterator<Item = u64>) {

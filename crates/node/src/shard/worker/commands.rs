@@ -114,6 +114,7 @@ impl Worker {
             }
             ShardCommand::Barrier(reply) => answer(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
+            ShardCommand::LogAllRecords(records, reply) => answer(reply, self.log_with_receipt(records)),
             ShardCommand::Shrink(pools) => self.shrink(pools, now),
             ShardCommand::ReleaseMemory => self.release_memory(),
         }
@@ -223,8 +224,10 @@ impl Worker {
         messages: &[Message],
         admission: Admission,
     ) -> Option<oneshot::Receiver<()>> {
+        let delayed = messages.iter().filter(|message| self.shard.would_delay(message)).count() as u64;
         if admission == Admission::New
-            && (messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
+            && (delayed > self.effects.shared.delayed.room()
+                || messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
                 || self.shard.are_too_heavy(messages, &self.effects))
         {
             return None;

@@ -1,7 +1,9 @@
 //! The receipts of the messages that features publish. A receipt has the same waits as the PUBACK of a client.
 
 use broker::Ticket;
+use broker::replicated::Records;
 use mqtt::{Message, QoS, Reason};
+use tokio::sync::oneshot;
 
 use super::Worker;
 use crate::shard::message::{Admission, Reply, answer};
@@ -35,6 +37,13 @@ impl Worker {
         }
         self.receipts.push(OpenReceipt { batch, tickets, reply });
         self.confirm_receipts();
+    }
+
+    pub(super) fn log_with_receipt(&mut self, mut records: Records) -> Option<oneshot::Receiver<()>> {
+        let (batch, (reply, logged)) = (self.shard.log_all_records(&mut records)?, oneshot::channel());
+        self.receipts.push(OpenReceipt { batch: Some(batch), tickets: Vec::new(), reply });
+        self.confirm_receipts();
+        Some(logged)
     }
 
     /// A failed write ends its receipt without a confirmation.

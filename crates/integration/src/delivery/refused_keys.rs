@@ -1,0 +1,43 @@
+//! The order keys that have taken the dead letters of a buffer beyond their limit, for the shards (ADR 0067).
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::RwLock;
+
+/// Further keys are not refused one by one. Their dead letters fill the buffer for all keys in the end.
+const KEYS_MAX: usize = 1_000_000;
+
+#[derive(Default)]
+pub(super) struct RefusedKeys {
+    /// Saves the lock for each record of a healthy buffer.
+    has_any: AtomicBool,
+    keys: RwLock<HashSet<u64>>,
+}
+
+impl RefusedKeys {
+    pub fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Relaxed)
+    }
+
+    pub fn contains(&self, key: u64) -> bool {
+        self.has_any() && self.keys.read().contains(&key)
+    }
+
+    pub fn count(&self) -> u64 {
+        self.keys.read().len() as u64
+    }
+
+    pub fn add(&self, more: Vec<u64>) {
+        let mut keys = self.keys.write();
+        if keys.len() < KEYS_MAX {
+            keys.extend(more);
+        }
+        self.has_any.store(true, Ordering::Relaxed);
+    }
+
+    pub fn clear(&self) {
+        self.has_any.store(false, Ordering::Relaxed);
+        *self.keys.write() = HashSet::new();
+    }
+}

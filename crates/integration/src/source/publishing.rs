@@ -1,0 +1,55 @@
+//! Publishes the messages of another system, for sources and bridges.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker::delayed;
+use mqtt::Message;
+use node::{Admission, Node, Phase, Publisher};
+use tokio::time::sleep;
+
+const BUSY_PAUSE: Duration = Duration::from_millis(20);
+/// After a failed write. Connected subscribers get the messages again with each attempt.
+const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+
+/// Returns the messages that may be published, and reports why each other one never can.
+pub(crate) fn publishable(node: &Node, messages: &[Message], mut report: impl FnMut(String)) -> Vec<Message> {
+    let delays = node.settings().modules.delayed;
+    let is_publishable = |message: &&Message| {
+        let message = message.view();
+        let topic = delayed::target(message.topic).unwrap_or(message.topic);
+        let why = if topic.split('/').next() == Some("$SYS") {
+            "only this cluster publishes to $SYS: set a mount point"
+        } else if delays && delayed::is_malformed(message.topic, message.created) {
+            "the topic is no valid $delayed/SECONDS/TOPIC"
+        } else {
+            return true;
+        };
+        report(format!("{:.200}: {why}", message.topic));
+        false
+    };
+    messages.iter().filter(is_publishable).cloned().collect()
+}
+
+/// Returns when the messages are safe. A node that starts, joins or stops takes nothing, so the other system keeps them.
+pub(crate) async fn publish_safely(node: &Node, publisher: &Publisher, mut messages: &[Message]) {
+    let mut count = messages.len();
+    while !messages.is_empty() {
+        let (part, rest) = messages.split_at(count.min(messages.len()));
+        if node.phase() != Phase::Running || node.shared.is_closed.load(Ordering::Acquire) {
+            sleep(BUSY_PAUSE).await;
+        } else if let Ok(receipt) = publisher.publish(part.to_vec(), Admission::New).await {
+            if receipt.confirmed().await {
+                (messages, count) = (rest, 2 * part.len());
+            } else {
+                sleep(FAILURE_PAUSE).await;
+            }
+        } else if part.len() > 1 && part.iter().any(|message| delayed::target(message.view().topic).is_some())
+        {
+            // The store of delayed messages may never have room for all of them at once.
+            count = part.len() / 2;
+        } else {
+            sleep(BUSY_PAUSE).await;
+        }
+    }
+}
