@@ -17,7 +17,13 @@ async function complete(typed, text, key = "Enter") {
 
 await step("the editor completes names, shows what an action would send, and keeps an unsaved rule", async () => {
   // No server has this port of the first node.
-  await send("POST", "resources", { id: "db", type: "backend_pgsql", config: { server: `127.0.0.1:${a.port + 8}`, database: "d", username: "u" } });
+  await send("POST", "resources", { id: "db", type: "backend_pgsql", config: { server: `127.0.0.1:${a.port + 8}`, database: "d", username: "u", pool_sise: 2 } });
+  await open("rules/resources");
+  await click("Change", row("pool_sise"));
+  await dialog.getByText("did you mean").waitFor();
+  await click("Remove pool_sise");
+  await confirm();
+  assert.equal((await get("resources/db")).warnings, undefined);
   await open("rules/edit");
   const payload = JSON.stringify({ celsius: 251, note: ODD });
   await fill({ payload, rawsql: "" }, page);
@@ -71,6 +77,18 @@ await step("the error of a rule has a time, and its badge goes with the cause", 
   await page.locator(".last-error.mended").waitFor();
   assert.equal(await badge("errors").count(), 0);
   await send("DELETE", "rules/doors");
+});
+
+await step("failed SQL and a skipped record are dead letters of their rule", async () => {
+  const oven = await connect(a, "oven");
+  for (const payload of ["no JSON", '{"celsius": 300}']) await oven.publishAsync("ovens/7", payload, { qos: 1 });
+  await open("rules/list/ovens");
+  await row("The SQL of the rule", "invalid JSON").waitFor();
+  await shows("Retries");
+  await act("Skip the oldest waiting record");
+  await row("Data to PostgreSQL · store", "300").waitFor();
+  await badge("dead letters").waitFor();
+  await picture("rule letters");
 });
 
 await step("switching off a rule with at_least_once tells the price", async () => {

@@ -55,7 +55,8 @@ export function BufferPage({ name }) {
         rows &&
         html`
           <${Card} title=${t("Nodes")}><${Table} caption=${t("Nodes")} rows=${rows} columns=${columns(t("Node"), (row) => nodeLink(row.name))} /><//>
-          <${DeadLetters} path=${`${path}/dead_letters`} count=${total({ metrics: found.data }, "dead_letters")} onDone=${found.reload} />
+          <${DeadLetters} path=${`${path}/dead_letters`} count=${total({ metrics: found.data }, "dead_letters")}
+            queued=${total({ metrics: found.data }, "queued")} onDone=${found.reload} />
         `
       }
     <//>

@@ -103,7 +103,12 @@ export const Flow = ({ rule, catalog }) => html`
     ]}>${rule.for.map(topicText)}<//>
     <${Stage} label=${t("Rule")} errors=${rule.metrics} rows=${[
       [t("Passed"), number(total(rule, "passed"))],
-      ...counted(rule, { no_result: t("Filtered out"), exception: t("SQL errors") }),
+      ...counted(rule, {
+        no_result: t("Filtered out"),
+        exception: t("SQL errors"),
+        dead_letters: t("Dead letters"),
+        dropped: t("Dropped"),
+      }),
     ]}><strong>${ruleLink(rule.id)}</strong><${RuleState} rule=${rule} /><//>
     <ol>
       ${rule.actions.map(

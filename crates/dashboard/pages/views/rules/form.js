@@ -65,10 +65,15 @@ export function Params({ type, values, onChange }) {
       });
   const [usual, tls, advanced] = ["usual", "tls", "advanced"].map(fields);
   const hasTls = Boolean(values.ssl || values.https_enabled) || /^https:/i.test(values.url ?? values.server);
+  // They come from the API or an import: a mistyped name, or a parameter of an earlier release.
+  const others = Object.keys(values).filter((name) => !Object.hasOwn(type.params, name) && values[name] !== undefined);
+  const other = (/** @type {string} */ name) =>
+    html`<button type="button" onClick=${() => onChange({ [name]: undefined })}>${t("Remove {name}", { name })}</button>`;
   return html`
     ${usual.length > 0 && html`<div class="fields">${usual}</div>`}
     ${tls.length > 0 && html`<details open=${hasTls}><summary>${t("Certificates for TLS")}</summary><div class="fields">${tls}</div></details>`}
     ${advanced.length > 0 && html`<details><summary>${t("Advanced")}</summary><div class="fields">${advanced}</div></details>`}
+    ${others.length > 0 && html`<div class="columns"><span class="note">${t("Parameters without a field")}</span>${others.map(other)}</div>`}
   `;
 }
 

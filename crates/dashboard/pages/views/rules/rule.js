@@ -10,7 +10,7 @@ import { Card, Page, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { href } from "../../route.js";
 import { t } from "../../words.js";
-import { deadLetters, isAtLeastOnce, withFallbacks } from "./data.js";
+import { actionTotal, deadLetters, givenName, isAtLeastOnce, titleOf, withFallbacks } from "./data.js";
 import { DeadLetters } from "./dead-letters.js";
 import { drafts, UnsavedRules } from "./drafts.js";
 import { Flow } from "./flow.js";
@@ -69,6 +69,11 @@ export function RulePage({ id, catalog }) {
     <${Switch} rule=${rule} onDone=${found.reload} />
     <button class="danger" onClick=${remove}>${t("Delete")}</button>
   `;
+  const originOf = (/** @type {{ action?: string }} */ letter) => {
+    const action = withFallbacks(rule?.actions ?? []).find((one) => one.id === letter.action);
+    if (!action) return letter.action ?? t("The SQL of the rule");
+    return `${titleOf(catalog.actions, action.name)} · ${givenName(action) || action.params.$resource}`;
+  };
   const counters = {
     speed: t("Per second"),
     matched: t("Matched"),
@@ -100,7 +105,8 @@ export function RulePage({ id, catalog }) {
           <${Card} title="SQL"><${Sql} sql=${rule.rawsql} /><//>
           ${
             withFallbacks(rule.actions).some((one) => one.params.$resource) &&
-            html`<${DeadLetters} path=${`${path}/dead_letters`} count=${deadLetters(rule)} onDone=${found.reload} />`
+            html`<${DeadLetters} path=${`${path}/dead_letters`} count=${deadLetters(rule)} queued=${actionTotal(rule, "queued")}
+              originOf=${originOf} onDone=${found.reload} />`
           }
           <${Card} title=${t("Nodes")}><${Table} caption=${t("Nodes")} rows=${rule.metrics} columns=${columns} /><//>
         `
