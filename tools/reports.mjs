@@ -29,7 +29,7 @@ const EXEMPT = [
   // Commands, and the answers of commands that succeed.
   /^emqx(_ctl)? |^(DEALLOCATE|SELECT|SET) |successfully\.$|^Listener restarted/,
   // Texts that a connector looks for in the errors of its server.
-  /^ERR |^index row$|^in ts|^, with args|^: probably due/,
+  /^ERR |^index row$|^in ts|^, with args|^: probably due|^Function not found$|^limit exceeded$/,
   // The head of a file, and the answer to a load balancer.
   /^## |^not available: /,
   // An attribute of a protobuf field.

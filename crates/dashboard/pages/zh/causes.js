@@ -77,6 +77,12 @@ export const causes = {
   "the server has closed the connection": "服务器关闭了连接",
   "the server refuses the login: {why}": "服务器拒绝登录：{why}",
   "Kafka refuses the login: {why}": "Kafka 拒绝登录：{why}",
+  "skipped by an operator": "已由运维人员跳过",
+  "{+cause}; the last error was: {+error}": "{+cause}；最近的错误：{+error}",
+  "the broker acknowledges only the later messages": "对端服务器只确认了之后的消息",
+  "writes wait for a replica, a lock or the disk": "写入正在等待副本、锁或磁盘",
+  "{host} has answered {status} with Retry-After, and gets no request for {n} s":
+    "{host} 返回了 {status} 和 Retry-After，{n} 秒内不再向其发送请求",
   "the server does not support TLS": "服务器不支持 TLS",
   "the server does not speak the protocol of {name}": "服务器使用的不是 {name} 协议",
   "the URL is not valid: {+why}": "URL 无效：{+why}",

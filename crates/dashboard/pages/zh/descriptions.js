@@ -655,7 +655,8 @@ export const descriptions = {
     "对端服务器，格式为 `HOST` 或 `HOST:PORT`。默认端口为 1883。不接受节点名称。",
   "MQTT 3.1, 3.1.1 or 5.0. Only 5.0 carries properties, and reports a refused message.":
     "MQTT 3.1、3.1.1 或 5.0。只有 5.0 会携带属性并报告被拒绝的消息。",
-  "For a broker that returns the messages of this bridge only some time after it has acknowledged them. The bridge then drops one equal message within 15 to 30 s, whoever has sent it. It has no effect with `mqttv5` or `bridge_mode`.": "用于在确认之后过一段时间才把本桥接的消息发回的服务器。此时桥接会丢弃 15 到 30 秒内收到的一条相同消息，无论由谁发送。使用 `mqttv5` 或 `bridge_mode` 时无效。",
+  "For a broker that returns the messages of this bridge only some time after it has acknowledged them. The bridge then drops one equal message within 15 to 30 s, whoever has sent it. It has no effect with `mqttv5` or `bridge_mode`.":
+    "用于在确认之后过一段时间才把本桥接的消息发回的服务器。此时桥接会丢弃 15 到 30 秒内收到的一条相同消息，无论由谁发送。使用 `mqttv5` 或 `bridge_mode` 时无效。",
   "Tells the other broker that this client is a bridge, so that it keeps retain flags and returns no message. Mosquitto and FlockMQ know this mode; some brokers refuse the connection.":
     "告知对端此客户端是桥接，使其保留 retain 标志且不回传消息。Mosquitto 和 FlockMQ 支持此模式；部分服务器会拒绝连接。",
   "`manual` waits for `emqx_ctl bridges start`.": "`manual` 表示等待 `emqx_ctl bridges start`。",

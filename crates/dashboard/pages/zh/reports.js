@@ -194,10 +194,12 @@ export const reports = {
   "The receiver of {+name} takes no records: {+error}": "{+name} 的接收方不接收记录：{+error}",
   "{+name} has {count} waiting records, the oldest for {n} s": "{+name} 有 {count} 条记录在等待，最早的已等待 {n} 秒",
   "{+name} has {n} dead letters": "{+name} 有 {n} 条死信",
-  "The dead letters of {+name} are at their limit, so the messages of {n} keys are refused": "{+name} 的死信已达上限，因此拒绝 {n} 个键的消息",
+  "The dead letters of {+name} are at their limit, so the messages of {n} keys are refused":
+    "{+name} 的死信已达上限，因此拒绝 {n} 个键的消息",
   "newer dead letters have replaced them": "已被更新的死信取代",
   "The web hook posts no events: {+why}": "Web Hook 不发送事件：{+why}",
-  "the rule is disabled, so at_least_once does not hold: new messages are acknowledged, but never reach its sinks. Waiting records are still sent": "规则已停用，at_least_once 不再成立：新消息会被确认，但不会到达其目标。等待中的记录仍会发送",
+  "the rule is disabled, so at_least_once does not hold: new messages are acknowledged, but never reach its sinks. Waiting records are still sent":
+    "规则已停用，at_least_once 不再成立：新消息会被确认，但不会到达其目标。等待中的记录仍会发送",
   "there is no buffer {name}": "没有缓冲区 {name}",
   "The buffer of {+name} cannot use its disk: {+error}": "{+name} 的缓冲区无法使用磁盘：{+error}",
   "Resource {type}({id}) is down": "资源 {type}({id}) 不可用",
