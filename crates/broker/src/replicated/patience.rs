@@ -33,6 +33,10 @@ impl Patience {
         self.outlook == Outlook::Alone
     }
 
+    pub fn reaches_quorum(&self) -> bool {
+        self.outlook == Outlook::Reachable
+    }
+
     /// True if a request may wait beyond its [`short_wait_ms`], which no operator has set.
     pub fn extends(&self, since: Now, now: Now) -> bool {
         match self.outlook {

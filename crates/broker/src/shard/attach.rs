@@ -312,8 +312,10 @@ impl Shard {
 
     /// Tells a node that there is no session in memory, when the Raft log knows what this shard knew of it.
     pub(super) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
+        // The new connection has to wait for the end of an election anyway.
+        let expects_commit = self.outbox.is_ready() || self.outbox.patience.reaches_quorum();
         match self.outbox.releasing.get_mut(client) {
-            Some(release) if self.outbox.mode == Mode::Ready => release.requests.push(request),
+            Some(release) if expects_commit => release.requests.push(request),
             _ => request.refuse(client, fx),
         }
     }

@@ -128,13 +128,16 @@ impl<M: Machine, T> Group<M, T> {
         if engine.leader().is_some() || must_wait {
             return None;
         }
-        // A damaged log may lack the entries that made others voters, and a node that was cleaned away may be one of them.
-        let is_damaged = engine.log().replicas.all().all(|id| id != self.replica);
-        if is_damaged && self.peers.absent().next().is_some() {
+        let others = || self.peers.statuses(now.at).filter(|status| status.group == Some(engine.group));
+        // Damaged logs may lack the entries that made others voters, and a node that was cleaned away may be one of them. The longest
+        // log has all entries of an intact one.
+        let mut survivors = others().map(|status| status.replica).chain([self.replica]).chain(self.torn_id);
+        let are_all_damaged = survivors.all(|own| engine.log().replicas.all().all(|id| id != own));
+        if are_all_damaged && self.peers.absent().next().is_some() {
             return None;
         }
-        let mut others = self.peers.statuses(now.at).filter(|status| status.group == Some(engine.group));
-        let is_longest = others.all(|s| !s.has_leader && (s.last, s.replica) < (engine.last(), self.replica));
+        let is_longest =
+            others().all(|s| !s.has_leader && (s.last, s.replica) < (engine.last(), self.replica));
         is_longest.then(|| self.lost_quorum(engine, now)).flatten()
     }
 

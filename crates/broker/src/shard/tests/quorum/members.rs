@@ -109,6 +109,27 @@ fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away()
 }
 
 #[test]
+fn two_damaged_journals_go_on_beside_an_intact_one_although_a_node_was_cleaned_away() {
+    let nodes = quorum(4);
+    absent(&nodes[0], "device", "t", 1);
+    absent(&nodes[0], "other", "last", 1);
+    nodes[3].kill();
+    nodes.wait(3_000);
+    nodes[3].clean_away();
+    nodes.until("the learner is removed", || {
+        nodes[..3].iter().all(|node| node.replica().group.unheard.is_empty())
+    });
+    nodes[2].kill();
+    publish(&nodes[0], 1..=5);
+    nodes[0].client("publisher").publish("last", "the damaged record", 1);
+    nodes[..2].iter().for_each(Node::kill);
+    nodes[..2].iter().for_each(|node| node.damage("the damaged record"));
+    nodes[..3].iter().for_each(|node| _ = node.start());
+    publish(&nodes[2], 6..=8);
+    gets(&nodes[2], &mut resumed(&nodes[2], "device"), 1..=8);
+}
+
+#[test]
 fn five_voters_survive_the_loss_of_two() {
     let nodes = quorum_with(5, |config| config.voters = 5);
     assert!(nodes.iter().all(|node| node.replica().group.voters.len() == 5));

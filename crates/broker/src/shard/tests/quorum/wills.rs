@@ -160,6 +160,23 @@ fn the_will_of_a_client_that_a_stop_has_evicted_waits_for_its_return() {
     assert!(topics(&mut wills, 0).is_empty());
 }
 
+/// A stop causes an election too, and evicts its clients during it.
+#[test]
+fn a_connect_does_not_overtake_the_end_of_the_last_connection_during_an_election() {
+    let nodes = Cluster::new(3);
+    let connect = |node: usize, id: &str| nodes[node].connect(id).will(id, "gone").expiry(600).keep();
+    let first = [connect(1, "a").open(), connect(2, "b").open()];
+    let mut wills = watcher(&nodes[2], "+");
+    nodes[0].kill();
+    nodes.until("no node has a leader", || nodes[1..].iter().all(|node| node.replica().is_waiting));
+    first.into_iter().for_each(Client::close);
+    let _second = [connect(2, "a").send(), connect(1, "b").send()];
+    assert_eq!(topics(&mut wills, 0), [""; 0]);
+    assert!(
+        [(2, "a"), (1, "b")].iter().all(|(node, id)| nodes[*node].show(id).is_some_and(|it| it.connected))
+    );
+}
+
 #[test]
 fn the_retained_will_of_a_dead_node_is_on_all_nodes_until_its_device_returns() {
     for expiry in [0, 600] {
