@@ -53,6 +53,13 @@ pub(crate) struct Founding {
     pub without: Option<NodeKey>,
 }
 
+impl Prefix {
+    pub fn is_in(self, ancestors: &[Prefix]) -> bool {
+        let Prefix(own, (term, index)) = self;
+        ancestors.iter().any(|Prefix(group, last)| *group == own && last.0 >= term && last.1 >= index)
+    }
+}
+
 impl Lineage {
     pub fn found(&mut self, parent: Prefix, founding: Founding) {
         self.ancestors.push(parent);
@@ -82,9 +89,7 @@ impl Lineage {
 
     /// `None` if the history `group` with these ancestors has all that is `applied` here.
     pub fn fork(&self, applied: Prefix, group: GroupId, ancestors: &[Prefix]) -> Option<Fork> {
-        let includes = |Prefix(own, (term, index))| {
-            ancestors.iter().any(|Prefix(group, last)| *group == own && last.0 >= term && last.1 >= index)
-        };
+        let includes = |prefix: Prefix| prefix.is_in(ancestors);
         if let Some(whole) = self.before_gap(applied.0) {
             return (group != whole && !includes(Prefix(whole, applied.1))).then(Fork::default);
         }

@@ -105,6 +105,10 @@ impl<M: Machine> Recovery<M> {
             return;
         }
         let Some(stored) = &mut self.stored else { return };
+        if self.is_damaged {
+            // The record of the first use may be among the lost ones.
+            stored.lineage.usage = Usage::Served;
+        }
         let locations = turn.entries.iter().map(|e| Location {
             record: address,
             end,

@@ -259,6 +259,7 @@ impl Run<'_> {
             }
             Report::Group { host, event } => {
                 self.history.count(&event);
+                self.history.forks.note_event(host, &event);
                 if matches!(event, consensus::Event::Alone { .. }) && self.has_devices(host) {
                     self.history.forks.note_service(host);
                 }

@@ -45,8 +45,6 @@ impl<M: Machine, T> Group<M, T> {
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
         (self.leadership, self.was_only_copy, self.torn_id) = (None, false, None);
-        // The record of the first use may be among the lost ones.
-        self.lineage.usage = Usage::Served;
         self.checkpoints.require(now);
         self.out.push(Effect::Event(why));
     }

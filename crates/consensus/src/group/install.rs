@@ -158,12 +158,12 @@ impl<M: Machine, T> Group<M, T> {
     fn fork(&self, head: &Head, ancestors: &[Prefix]) -> Option<Fork> {
         let own = self.engine.as_ref()?;
         // An only voter has confirmed each entry that is on its disk, but after a start it applies the last ones only as a leader.
-        // The entry that took the vote of the other node may be one of them.
+        // The entry that took the vote of the other node may be one of them, if that node has got it.
         let voters = &own.log().replicas.voters;
-        let is_changing =
-            own.log().since(own.applied).any(|entry| entry.entry_type != EntryType::EntryNormal);
+        let change = own.log().since(own.applied).find(|entry| entry.entry_type != EntryType::EntryNormal);
+        let has_changed = change.is_some_and(|it| Prefix(own.group, (it.term, it.index)).is_in(ancestors));
         let was_only_voter = voters.iter().any(|id| id.node() == self.setup.node)
-            && voters.len() <= 1 + usize::from(is_changing);
+            && voters.len() <= 1 + usize::from(has_changed);
         let confirmed = if was_only_voter { own.last() } else { own.last_applied() };
         self.lineage.fork(Prefix(own.group, confirmed), head.group, ancestors)
     }

@@ -103,6 +103,8 @@ pub(super) struct Forks {
     /// The hosts that have had a client during this fork, each as the only voter. An answer is not needed: after a crash the node cannot
     /// know whether it has acknowledged a request that it has committed alone.
     serving: BTreeSet<usize>,
+    /// The hosts that have gone on alone during this fork.
+    alone: BTreeSet<usize>,
 }
 
 impl Forks {
@@ -117,9 +119,19 @@ impl Forks {
         }
     }
 
+    /// A node with a gap in the journal of its own history has to assume that it has served clients.
+    pub fn note_event(&mut self, host: usize, event: &Event) {
+        match event {
+            Event::Alone { .. } => _ = self.alone.insert(host),
+            Event::Damaged if self.alone.contains(&host) => self.note_service(host),
+            _ => {}
+        }
+    }
+
     pub fn close(&mut self, now: u64) {
         self.ends = self.ends.map(|end| end.min(now));
         self.serving.clear();
+        self.alone.clear();
     }
 
     /// True if a fork has ended after that time, or still lasts.
