@@ -98,6 +98,25 @@ fn exchanges_of_qos_2_go_on_with_their_packet_identifiers_after_a_crash() {
 }
 
 #[test]
+fn a_stored_will_replaces_no_value_from_after_the_crash() {
+    let mut node = with_stored_sessions();
+    let ids = ["replaced", "dead"];
+    let _devices = ids.map(|id| {
+        let mut device = node.connect(id).expiry(600).will(id, "offline", 1, true).will_delay(600).open();
+        device.retain(id, "online");
+        device
+    });
+    node.kill();
+    node.start();
+    node.client("successor").retain("replaced", "online again");
+    // The end of a session publishes its will.
+    ids.into_iter().for_each(|id| node.client(id).close());
+    let state = |id: &str| node.client("watcher").subscribe(id, 0).message().line();
+    until("the will is retained", || state("dead") == "dead offline");
+    assert_eq!(state("replaced"), "replaced online again");
+}
+
+#[test]
 fn a_restarted_node_has_its_sessions_and_publishes_their_wills_when_they_are_due() {
     let mut node = with_stored_sessions();
     subscriber(&node, 1).subscribe("t", 2).subscribe("will", 1);
