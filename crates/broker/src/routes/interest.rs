@@ -250,6 +250,10 @@ impl Interest {
         self.node_keys.iter().find(|(_, known)| *known == key).map(|(destination, _)| *destination)
     }
 
+    pub fn reaches_any_peer(&self) -> bool {
+        self.node_keys.iter().any(|(destination, _)| !self.is_masked(*destination))
+    }
+
     /// True if a destination is out of reach that may still run.
     #[inline]
     pub fn is_cut(&self) -> bool {

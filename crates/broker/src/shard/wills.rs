@@ -288,6 +288,8 @@ impl Shard {
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
         let (message, started) = (will.message.view(), self.outbox.wills.started);
         let known = fx.retained_stamp(message.topic);
+        // The other one of two nodes may be back with later values, although the histories have not merged yet.
+        let is_gone = will.is_presumed && !(self.outbox.is_alone && fx.interest().reaches_any_peer());
         let is_last = known.filter(|known| node_of(*known) == will.node).is_some_and(|known| {
             let (mut search, mut found) =
                 (Search { filter: message.topic, after: None, messages_left: 1, looks_left: 2 }, Vec::new());
@@ -295,7 +297,7 @@ impl Shard {
             // Another client may be the same device with a new id, and still be connected behind a split.
             let is_own = found.first().is_some_and(|value| value.view().publisher == message.publisher);
             (known.node == started.node && known < started)
-                || (is_own && (will.is_presumed || will.end.may_follow(known)))
+                || (is_own && (is_gone || will.end.may_follow(known)))
         });
         let stamp = will.end.stamp(&message, known, is_last);
         known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
@@ -308,6 +310,11 @@ impl Shard {
         // A peer that this process has never reached does not count as cut off.
         if self.registry.is_cut() || is_presumed {
             self.registry.note_will(message.publisher, is_presumed);
+        }
+        if let Ok(client) = str::from_utf8(message.publisher)
+            && let Some((peer, claim)) = self.registry.owner(client).filter(|_| self.outbox.is_alone)
+        {
+            self.reconcile_wills(peer, client, claim, fx);
         }
         self.outbox.wills.published.insert(message.publisher, now);
         if self.is_delayed(message.topic) {

@@ -167,8 +167,13 @@ impl Sessions {
             WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
                 wills.published.insert(node, stamp);
                 // A will with the stamp 0 belongs to no connection any more, and the other history did not have it.
-                let first = u64::from(self.counters.rules >= RULES_3);
-                wills.remove_all(|copy| copy.node == node && (first..=stamp).contains(&copy.stamp));
+                // The import leaves out the wills of a lost node, so those stay that are due here too.
+                let is_kept = |copy: &WillCopy| copy.stamp == 0 || copy.due_at.is_some();
+                let has_rules_3 = self.counters.rules >= RULES_3;
+                self.work.has_new_rules |= has_rules_3;
+                wills.remove_all(|copy| {
+                    copy.node == node && copy.stamp <= stamp && !(has_rules_3 && is_kept(copy))
+                });
                 wills.is_renewed &= self.at.own != Some(node);
             }
             WillRequest::Published(..) => {}
