@@ -118,11 +118,12 @@ fn small_clusters_take_turns_with_one_two_and_three_nodes() {
     assert!(all.iter().step_by(3).all(|counts| counts.snapshots == 0 && counts.acknowledged > 0));
 }
 
-/// The faults: damaged replicas that waited for a node that was cleaned away; an import of entries that no quorum had confirmed.
+/// The faults: damaged replicas that waited for a node that was cleaned away; an import of entries that no quorum had confirmed;
+/// a false will between the end of a split and the merge; a will that each of two histories left to the other.
 #[test]
 fn seeds_of_small_clusters_that_once_failed_pass() {
-    let runs = [632, 760].map(|n| quorum_runs(QUORUM_SMALL + n, 1, CHAOS)[0]);
-    assert!(runs[0].recoveries > 0 && runs[1].alone > 0);
+    let runs = [632, 760, 3_979, 8_428].map(|n| quorum_runs(QUORUM_SMALL + n, 1, CHAOS)[0]);
+    assert!(runs[0].recoveries > 0 && runs[1..].iter().all(|counts| counts.alone > 0));
 }
 
 #[test]
