@@ -67,20 +67,7 @@ impl Worker {
                 };
                 answer(reply, messages.into_iter().partition(refuses));
             }
-            ShardCommand::Metrics(reply) => {
-                let metrics = ShardMetrics {
-                    stats: shard.stats().clone(),
-                    traffic: Traffic {
-                        dropped: fx.traffic.dropped + fx.lanes.dropped(),
-                        ..fx.traffic.clone()
-                    },
-                    gauges: ShardView { shard, replica: replica.as_deref(), now }.gauges(),
-                    lanes: fx.lanes.metrics(cluster::Now::new(now.0, fx.epoch.0)),
-                    latency: fx.latency.histogram().clone(),
-                    replica: self.replica_status(now),
-                };
-                answer(reply, Box::new(metrics));
-            }
+            ShardCommand::Metrics(reply) => answer(reply, Box::new(self.metrics(now))),
             ShardCommand::Unlisten { listener, reply } => {
                 self.unlisten(&listener);
                 answer(reply, ());
@@ -117,6 +104,19 @@ impl Worker {
             ShardCommand::LogAllRecords(records, reply) => answer(reply, self.log_with_receipt(records)),
             ShardCommand::Shrink(pools) => self.shrink(pools, now),
             ShardCommand::ReleaseMemory => self.release_memory(),
+        }
+    }
+
+    fn metrics(&mut self, now: Now) -> ShardMetrics {
+        let (shard, fx) = (&mut self.shard, &mut self.effects);
+        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
+        ShardMetrics {
+            stats: shard.stats().clone(),
+            traffic: Traffic { dropped: fx.traffic.dropped + fx.lanes.dropped(), ..fx.traffic.clone() },
+            gauges: ShardView { shard, replica: replica.as_deref(), now }.gauges(),
+            lanes: fx.lanes.metrics(cluster::Now::new(now.0, fx.epoch.0)),
+            latency: fx.latency.histogram().clone(),
+            replica: self.replica_status(now),
         }
     }
 
