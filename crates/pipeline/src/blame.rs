@@ -61,6 +61,8 @@ pub(crate) struct Failure<'a> {
     pub cause: &'a str,
     /// See [`crate::Outcome::Blocked`].
     pub is_blocked: bool,
+    /// The record is not given up, whatever the evidence.
+    pub is_spared: bool,
     pub sent: Now,
     pub now: Now,
     pub patience_ms: u64,
@@ -122,7 +124,7 @@ impl Blame {
         let is_habit = bad_before >= HABIT_FROM
             && !health.is_down()
             && works_since(Now(sent.0.saturating_sub(MOMENT_MS)));
-        let is_bad = is_proven || is_habit;
+        let is_bad = (is_proven || is_habit) && !failure.is_spared;
         let is_quick = !is_bad && bad_before > 0 && evidence.failures <= QUICK_CONFIRMED;
 
         if needs_probe {

@@ -43,6 +43,11 @@ impl DeadLetters {
         }
     }
 
+    /// True if a further one of this weight would remove the oldest.
+    pub fn are_full(&self, weight: u64, bytes_max: u64) -> bool {
+        self.letters.len() >= LETTERS_MAX || (self.bytes > 0 && self.bytes + weight > bytes_max)
+    }
+
     pub fn trim(&mut self, bytes_max: u64) {
         while (self.letters.len() > LETTERS_MAX || self.bytes > bytes_max)
             && let Some(oldest) = self.letters.pop_front()

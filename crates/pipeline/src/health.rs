@@ -165,6 +165,10 @@ impl Health {
         drought.records = drought.records.saturating_add(1);
     }
 
+    pub fn given_up_since_delivery(&self) -> usize {
+        self.drought.as_ref().map_or(0, |drought| drought.records as usize)
+    }
+
     /// The time since which the receiver has passed its probes and has taken no record, although many keys have tried.
     pub fn in_doubt_since(&self) -> Option<Now> {
         self.drought

@@ -18,6 +18,8 @@ struct Attempt {
     size: usize,
     sent: Now,
     time: Time,
+    /// The buffer or window has room, so no further key waits behind it.
+    has_room: bool,
 }
 
 /// The consequence of an outcome for the stream of its record.
@@ -47,7 +49,7 @@ impl Pipeline {
             }
             return;
         }
-        let attempt = Attempt { size: numbers.len(), sent, time };
+        let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.room() > 0 };
         outcomes.resize(attempt.size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
             // Without a back-off such a sink would be called in a busy loop.
@@ -137,13 +139,19 @@ impl Pipeline {
         };
     }
 
+    /// True if a further dead letter would remove one since which the receiver has taken nothing. Its probes may pass in an outage.
+    fn would_lose_a_letter(&self, weight: u64) -> bool {
+        self.dead.are_full(weight, self.dead_bytes_max())
+            && self.health.given_up_since_delivery() >= self.dead.letters.len()
+    }
+
     /// Finishes a record, or returns it to its stream.
     fn apply(
         &mut self,
         stream: &mut Stream,
         (number, record): (u64, Record),
         outcome: Outcome,
-        Attempt { size, sent, time }: Attempt,
+        Attempt { size, sent, time, has_room }: Attempt,
         out: &mut Effects,
     ) -> Step {
         let is_blocked = matches!(outcome, Outcome::Blocked(_));
@@ -185,6 +193,7 @@ impl Pipeline {
                     key: record.key,
                     cause: &cause,
                     is_blocked,
+                    is_spared: has_room && self.would_lose_a_letter(record.weight() + cause.len() as u64),
                     sent,
                     now: time.now,
                     patience_ms,

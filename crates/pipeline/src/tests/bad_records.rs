@@ -301,6 +301,22 @@ fn a_receiver_that_only_passes_its_probes_gets_few_records_rejected() {
 }
 
 #[test]
+fn an_outage_that_passes_for_bad_records_overflows_no_dead_letters() {
+    for (order, keys) in ORDERS.into_iter().flat_map(|order| [(order, 1), (order, 3_000)]) {
+        let mut world = World::new(order, 8);
+        let options =
+            Options { capacity: Capacity::Buffer(1 << 30), keeps_dead_letters: true, ..super::OPTIONS };
+        (world.machine, world.state) = (Pipeline::new(options, world.limits, 7), State::Deceptive);
+        (0..3_000).for_each(|at| world.push(at % keys, Kind::Good));
+        world.run(120_000);
+        world.state = State::Healthy;
+        world.run(60_000);
+        let delivered = world.fates.iter().filter(|fate| fate.delivered.is_some()).count();
+        assert_eq!((delivered, world.machine.dead_letters().len()), (2_000, 1_000), "{order:?}, {keys} keys");
+    }
+}
+
+#[test]
 fn the_records_behind_a_bad_one_do_not_expire_with_it() {
     for ttl_ms in [5_000, 15_000, 45_000] {
         let mut world = World::with(Order::ByKey, 8, None, Some(ttl_ms));
