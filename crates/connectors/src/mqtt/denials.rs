@@ -56,10 +56,11 @@ impl Denials {
             self.allowed.remove(&topic_hash(&batch[at]));
             outcomes[at] = Err(PublishError::Refused(why));
         }
-        if self.rights == Rights::Proven
-            && last.iter().any(|(at, _)| self.allowed.contains(&topic_hash(&batch[*at])))
-        {
-            self.rights = Rights::Unknown;
+        // Each topic raises this doubt once. The next accepted message shows that only its own right was withdrawn.
+        for (at, _) in &last {
+            if self.allowed.remove(&topic_hash(&batch[*at])) && self.rights == Rights::Proven {
+                self.rights = Rights::Unknown;
+            }
         }
         if self.rights == Rights::Unknown && last.len() >= RUN_MAX {
             self.rights = Rights::UnknownAfterLongRun;

@@ -199,6 +199,23 @@ fn a_denied_message_is_refused_only_while_the_account_has_other_rights() {
 }
 
 #[test]
+fn a_withdrawn_topic_is_refused_once_the_broker_has_accepted_another_one() {
+    let mut session = Session::with(&[]);
+    let other = mqtt::MessageRef { topic: "other", ..message("a", QoS::AtLeastOnce).view() }.to_message();
+    let mut answer = |id: u8, message: &Message, code: u8| {
+        session.outgoing.begin(vec![message.clone()]);
+        session.after(&[]);
+        session.after(&[0x40, 3, 0, id, code]);
+        session.outgoing.finish().unwrap().remove(0)
+    };
+    let withdrawn = message("a", QoS::AtLeastOnce);
+    assert!(answer(1, &withdrawn, 0).is_ok());
+    assert!(matches!(answer(2, &withdrawn, 0x87), Err(PublishError::Failed(_))));
+    assert!(answer(3, &other, 0).is_ok());
+    assert!(matches!(answer(4, &withdrawn, 0x87), Err(PublishError::Refused(_))));
+}
+
+#[test]
 fn a_message_that_the_broker_passes_over_is_refused_after_the_time_limit() {
     let mut session = Session::with(&[]);
     session.outgoing.begin(["a", "b", "c"].map(|payload| message(payload, QoS::AtLeastOnce)).into());

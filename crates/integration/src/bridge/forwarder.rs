@@ -95,8 +95,8 @@ impl Observer for Forwarder {
             self.counters.looped.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        // The key tells whose messages are refused at the limit of the dead letters.
-        let key = if self.has_buffers() { order_key(message.publisher_id()) } else { 0 };
+        // The key tells whose messages wait behind a denied one, and whose are refused at the limit of the dead letters.
+        let key = order_key(message.publisher_id());
         let message = MessageRef { topic, publisher: b"", ..*message };
         let mut data = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut data);

@@ -18,7 +18,7 @@ use super::status::Counters;
 use crate::delivery::BoxFuture;
 use crate::sinks::mqtt::echoes::{Claim, Listener};
 use crate::sinks::mqtt::mark;
-use crate::sinks::mqtt::own_echoes::OwnEchoes;
+use crate::sinks::mqtt::own_echoes::{OwnEchoes, echo_of};
 use crate::sinks::mqtt::target::Mountpoint;
 use crate::source::{publish_safely, publishable};
 
@@ -126,7 +126,8 @@ impl Receiver {
             self.counters.looped.fetch_add((before - messages.len()) as u64, Ordering::Relaxed);
         };
         let claim_own = |own: &Arc<OwnEchoes>| {
-            self.claim(messages).echoes.into_iter().map(|echo| own.claim(echo)).collect()
+            let all = messages.iter().zip(self.claim(messages).echoes);
+            all.map(|(message, fingerprint)| own.claim(echo_of(message, fingerprint))).collect()
         };
         let answer = self.own_echoes.as_ref().map(claim_own);
         remove(messages, answer);

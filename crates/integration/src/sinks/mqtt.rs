@@ -38,7 +38,11 @@ impl MqttSink {
         // An echo may come before the acknowledgement.
         let expected = self.echoes.expect(&messages, self.no_local.as_deref());
         let own = self.own_echoes.as_ref().zip(self.no_local.as_ref());
-        let sending = own.map(|(own, bridge)| own.expect(|| self.echoes.at_bridge(&messages, bridge)));
+        let echoes_at = |bridge: &str| {
+            let all = self.echoes.at_bridge(&messages, bridge).into_iter();
+            all.map(|(at, fingerprint)| (at, own_echoes::echo_of(&messages[at], fingerprint))).collect()
+        };
+        let sending = own.map(|(own, bridge)| own.expect(|| echoes_at(bridge)));
         let results = client.publish(messages).await;
         if let Some(sending) = sending {
             sending.finish(|at| results[at].is_ok());

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connectors::mqtt::{Client, Status};
+use mqtt::Message;
 use parking_lot::Mutex;
+use pipeline::order_key;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -24,6 +26,9 @@ const CREDIT_MAX: u32 = 32;
 const RETURNS_MIN: usize = 8;
 /// Different messages in one round. The echoes of further ones arrive as copies.
 const ROUND_MAX: usize = 200_000;
+/// Topics that are judged one by one, and the time after which a broker that echoes gets another chance for one.
+const TOPICS_MAX: usize = 10_000;
+const RETRY_TOPIC: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct OwnEchoes {
@@ -38,6 +43,9 @@ struct State {
     sent: Copies,
     in_flight: Copies,
     broker: Behaviour,
+    /// The topics that have come back on this connection, and those that never did. The broker's ACL may drop these.
+    returning: HashSet<u32>,
+    missing: HashMap<u32, Instant>,
 }
 
 /// The conduct of the broker on the present connection.
@@ -58,21 +66,33 @@ struct Copies(HashMap<u64, u32>);
 /// The echoes of a batch in flight, with the positions of their messages. Dropping it withdraws them.
 pub(super) struct Sending<'a>(&'a OwnEchoes, Vec<(usize, u64)>);
 
+/// The hash of an echo. Its upper half stands for the topic.
+pub(crate) fn echo_of(message: &Message, fingerprint: u64) -> u64 {
+    (order_key(message.view().topic.as_bytes()) << 32) | (fingerprint >> 32)
+}
+
+fn topic_of(echo: u64) -> u32 {
+    (echo >> 32) as u32
+}
+
 impl OwnEchoes {
     pub(super) fn expect(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> Sending<'_> {
         let rests = matches!(self.state.lock().broker, Behaviour::Silent { rests_until, .. } if Instant::now() < rests_until);
-        let echoes = if rests { Vec::new() } else { echoes() };
+        let mut echoes = if rests { Vec::new() } else { echoes() };
         let mut state = self.state.lock();
+        echoes.retain(|(_, echo)| state.may_return(topic_of(*echo)));
         echoes.iter().for_each(|(_, echo)| state.in_flight.add(*echo));
         Sending(self, echoes)
     }
 
     /// True if a received message with this hash is an echo.
     pub fn claim(&self, echo: u64) -> bool {
-        let State { due, sent, in_flight, broker } = &mut *self.state.lock();
+        let State { due, sent, in_flight, broker, returning, missing } = &mut *self.state.lock();
         if !(due.take(echo) || sent.take(echo) || in_flight.take(echo)) {
             return false;
         }
+        missing.remove(&topic_of(echo));
+        returning.extend((returning.len() < TOPICS_MAX).then(|| topic_of(echo)));
         match broker {
             Behaviour::Unknown => *broker = Behaviour::Echoing { credit: 1 },
             Behaviour::Echoing { credit } => *credit = CREDIT_MAX.min(*credit + 1),
@@ -89,8 +109,9 @@ impl OwnEchoes {
 
     /// Whether the broker returns the messages of this connection, if it has shown that.
     pub fn broker_echoes(&self) -> Option<bool> {
-        match self.state.lock().broker {
-            Behaviour::Unknown => None,
+        let state = self.state.lock();
+        match state.broker {
+            Behaviour::Unknown => (!state.missing.is_empty()).then_some(false),
             Behaviour::Echoing { .. } => Some(true),
             Behaviour::Silent { .. } => Some(false),
         }
@@ -117,7 +138,8 @@ impl OwnEchoes {
             let mut status = client.status();
             while status.changed().await.is_ok() {
                 if matches!(*status.borrow_and_update(), Status::Down(_)) {
-                    self.state.lock().broker = Behaviour::Unknown;
+                    let state = &mut *self.state.lock();
+                    (state.broker, state.returning, state.missing) = Default::default();
                 }
             }
         };
@@ -130,8 +152,23 @@ impl State {
         self.due = std::mem::take(&mut self.sent);
     }
 
+    fn may_return(&self, topic: u32) -> bool {
+        self.missing.get(&topic).is_none_or(|since| match self.broker {
+            Behaviour::Unknown => false,
+            Behaviour::Echoing { .. } => since.elapsed() >= RETRY_TOPIC,
+            Behaviour::Silent { .. } => true,
+        })
+    }
+
+    /// A topic that has never come back says nothing about the others, unless it is the second one of a broker that has returned none.
     fn end_round(&mut self, now: Instant) {
-        if !std::mem::take(&mut self.due).0.is_empty() {
+        let mut blames_broker = false;
+        for topic in std::mem::take(&mut self.due).0.into_keys().map(topic_of) {
+            let is_alone = !self.returning.contains(&topic) && self.missing.len() < TOPICS_MAX;
+            self.missing.extend(is_alone.then_some((topic, now)));
+            blames_broker |= !is_alone || (self.returning.is_empty() && self.missing.len() > 1);
+        }
+        if blames_broker {
             self.broker = match self.broker {
                 Behaviour::Echoing { credit: credit @ 1.. } => Behaviour::Echoing { credit: credit - 1 },
                 _ => Behaviour::Silent { returned: HashSet::new(), rests_until: now + REST },
@@ -202,10 +239,21 @@ mod tests {
     #[test]
     fn nothing_is_dropped_from_a_silent_broker_until_many_different_messages_return() {
         let own = OwnEchoes::default();
-        round(&own, 0, false);
+        [0, 1 << 32].into_iter().for_each(|echo| _ = round(&own, echo, false));
         assert!((0..100).all(|number| !round(&own, number % 2, true)));
         assert_eq!(own.broker_echoes(), Some(false));
         assert!((2..8).all(|number| !round(&own, number, true)));
         assert!(round(&own, 8, true));
+    }
+
+    #[test]
+    fn a_topic_that_never_returns_says_nothing_about_the_others() {
+        let (own, denied) = (OwnEchoes::default(), 1 << 32);
+        round(&own, denied, false);
+        assert_eq!((own.broker_echoes(), round(&own, denied, true)), (Some(false), false));
+        for number in 0..100 {
+            assert!(round(&own, number % 2, true));
+            (2..5).for_each(|topic| _ = round(&own, (topic << 32) + number, false));
+        }
     }
 }
