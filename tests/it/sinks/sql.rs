@@ -181,6 +181,7 @@ impl<'a> Resource<'a> {
         self.publish("every", json!([1]));
         self.ends("every", [1, 0]);
         run(&trigger("t_every", "true"));
+        data(self.node, "PUT rules/every", json!({"description": "edited in the outage"}));
         ["every", "missing"].into_iter().for_each(|id| self.publish(id, json!([2, 3])));
 
         gives_up_a_record(self.node, "one");

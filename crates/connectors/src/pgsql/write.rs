@@ -242,6 +242,8 @@ fn classify(trouble: Trouble) -> WriteError {
     let class = match code.as_str() {
         // An exhausted sequence fails every row.
         "2200H" => ErrorClass::Server,
+        // The partition for the present month is missing for every row.
+        "23514" if message.starts_with("no partition") => ErrorClass::Denied,
         // Data exceptions, constraints, the check of a view, and JSON that is nested too deeply.
         _ if is_in(&["22", "23", "44", "54001"]) => ErrorClass::Value,
         // A value is too large for its index or type. A database that needs a vacuum reports the same code.

@@ -78,6 +78,7 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
     let (db, node) = (Server::new(), started());
     db.sql(
         "create table denied (v int); alter default privileges grant all on tables to broker;
+         create table parted (v int) partition by range (v); create table secured (v int); alter table secured enable row level security;
          create table slow (v int); create table unreplicated (v int primary key);
          create function refuse() returns trigger language plpgsql as $$ begin raise exception 'no'; end $$;
          create function replicate() returns trigger language plpgsql as $$ begin set local synchronous_commit = on; return new; end $$;
@@ -92,6 +93,8 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
     let resource = Resource::new(&node, "backend_pgsql", "data_to_pgsql", config(db.port));
     for (id, sql) in [
         ("slow", "insert into slow select ${item}::int from pg_sleep(600)"),
+        ("parted", "insert into parted values (${item})"),
+        ("secured", "insert into secured values (${item})"),
         ("denied", "insert into denied values (${item})"),
         ("standby", "insert into unreplicated values (${item}) on conflict do nothing"),
     ] {
@@ -104,7 +107,7 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
         },
     );
     gives_up_a_record(&node, "slow");
-    ["denied", "standby"].into_iter().for_each(|id| keeps_its_records(&node, id));
+    ["denied", "parted", "secured", "standby"].into_iter().for_each(|id| keeps_its_records(&node, id));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! One attempt to write a batch, and the outcome for each class of errors.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, WriteError};
@@ -44,19 +45,26 @@ pub(super) struct SqlSink<T> {
     latest: Option<(String, [u8; 8])>,
     last_conflict: Mutex<Option<Instant>>,
     serial: Semaphore,
-    witness: Witness,
+    witness: Arc<Witness>,
+    /// Those of the resource's actions, by their statements. An action keeps its witness when its rule is edited.
+    witnesses: Mutex<HashMap<String, Weak<Witness>>>,
 }
 
 impl<T: Target> SqlSink<T> {
     pub fn new(target: Arc<T>, lanes: usize) -> SqlSink<T> {
-        let (last_conflict, witness) = Default::default();
-        SqlSink { target, lanes, latest: None, last_conflict, serial: Semaphore::new(1), witness }
+        let (last_conflict, witness, witnesses) = Default::default();
+        SqlSink { target, lanes, latest: None, last_conflict, serial: Semaphore::new(1), witness, witnesses }
     }
 
     /// Returns the sink of one action. It shares the connections.
     pub fn for_action(&self, statement: &str, placeholders: [u8; 8]) -> SqlSink<T> {
+        let mut witnesses = self.witnesses.lock();
+        witnesses.retain(|_, witness| witness.strong_count() > 0);
+        let witness = witnesses.get(statement).and_then(Weak::upgrade).unwrap_or_default();
+        witnesses.insert(statement.to_owned(), Arc::downgrade(&witness));
         SqlSink {
             latest: Some((statement.to_owned(), placeholders)),
+            witness,
             ..SqlSink::new(self.target.clone(), self.lanes)
         }
     }
@@ -113,6 +121,12 @@ impl<T: Target> SqlSink<T> {
             ErrorClass::Server => Outcome::Retry(cause),
             ErrorClass::Timeout if T::blames_row_for(&error.why) => Outcome::Failed(cause),
             ErrorClass::Statement | ErrorClass::Denied | ErrorClass::Timeout => Outcome::Blocked(cause),
+            // A table without a policy takes no row, which only a probe with a witness would show.
+            ErrorClass::Raised
+                if error.why.contains("row-level security") && self.witness.data().is_none() =>
+            {
+                Outcome::Blocked(cause)
+            }
             ErrorClass::Raised | ErrorClass::Unknown => Outcome::Failed(cause),
         }
     }
