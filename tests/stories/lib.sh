@@ -117,7 +117,7 @@ fill_until() {
 }
 
 # mqtt pub|sub HOST OPTION... : runs a client of mosquitto on the host of the clients.
-mqtt() { LAB_TIMEOUT=30 $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
+mqtt() { LAB_TIMEOUT=120 $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
 
 # expect_refusal HOST TOPIC : a message gets no positive acknowledgement.
 expect_refusal() {

@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "bridges dead-letters <Name>" => dead_letters, "List the messages that were refused";
     "bridges dead-letters <Name> resend" => |call| users::change(call, Method::POST, &path(call, "/dead_letters/resend"), None), "Queue them again";
     "bridges dead-letters <Name> delete" => |call| users::change(call, Method::DELETE, &path(call, "/dead_letters"), None), "Delete them";
-    "bridges dead-letters <Name> skip" => |call| users::change(call, Method::POST, &path(call, "/dead_letters/skip"), None), "Turn the oldest waiting message into one";
+    "bridges dead-letters <Name> skip" => |call| super::buffers::skip(call, path(call, "/dead_letters")), "Turn the oldest waiting message into one";
 };
 
 fn path(call: &Call<'_>, rest: &str) -> String {

@@ -14,9 +14,9 @@ use crate::api::buffers::NodeBuffer;
 pub(super) const COMMANDS: &[Command] = command_table! {
     "buffers list" => |call| call.print_list("/api/v4/buffers", line), "Show backlog, delay and last error of each action, the web hook and each bridge";
     "buffers dead-letters <Name>" => |call| call.print_list(&path(call), dead_letter_line), "List the records that a receiver has refused";
-    "buffers dead-letters <Name> resend" => |call| change(call, Method::POST, "/resend", "resent"), "Send all of them again";
-    "buffers dead-letters <Name> delete" => |call| change(call, Method::DELETE, "", "deleted"), "Delete all of them";
-    "buffers dead-letters <Name> skip" => |call| change(call, Method::POST, "/skip", "made"), "Turn the oldest waiting record into one";
+    "buffers dead-letters <Name> resend" => |call| change(call, Method::POST, path(call) + "/resend", "resent"), "Send all of them again";
+    "buffers dead-letters <Name> delete" => |call| change(call, Method::DELETE, path(call), "deleted"), "Delete all of them";
+    "buffers dead-letters <Name> skip" => |call| skip(call, path(call)), "Turn the oldest waiting record into one";
 };
 
 fn line(NodeBuffer { node, name, metrics }: &NodeBuffer) -> String {
@@ -44,8 +44,12 @@ fn path(call: &Call<'_>) -> String {
     format!("/api/v4/buffers/{}/dead_letters", path_part(&call.arg(0)))
 }
 
-fn change(call: &mut Call<'_>, method: Method, rest: &str, verb: &str) -> Outcome {
-    let path = path(call) + rest;
+/// `path` is that of the dead letters of a buffer, a rule or a bridge.
+pub(super) fn skip(call: &mut Call<'_>, path: String) -> Outcome {
+    change(call, Method::POST, path + "/skip", "made")
+}
+
+fn change(call: &mut Call<'_>, method: Method, path: String, verb: &str) -> Outcome {
     let done: Value = call.api.send(method, &path, None)?;
     call.print(&done, format!("Dead letters {verb}: {}\n", done["count"]))
 }

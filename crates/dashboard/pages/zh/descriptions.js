@@ -649,8 +649,7 @@ export const descriptions = {
     '上报事件：订阅者已确认的消息。`{"action": "on_message_acked", "topic": "a/#"}`。主题可省略。',
   "Returns the backlog and the last error of the web hook on each running node.":
     "返回每个运行中节点上 Web 钩子的积压和最近的错误。",
-  "Lists the events that the web server has refused, on each node the newest first.":
-    "列出被 Web 服务器拒绝的事件，每个节点上最新的在前。",
+  "Lists the dead letters of the buffer web_hook, with their whole bodies.": "列出缓冲区 web_hook 的死信及其完整正文。",
   "The other broker, as `HOST` or `HOST:PORT`. The port is 1883 without one. The name of a node is refused.":
     "对端服务器，格式为 `HOST` 或 `HOST:PORT`。默认端口为 1883。不接受节点名称。",
   "MQTT 3.1, 3.1.1 or 5.0. Only 5.0 carries properties, and reports a refused message.":
@@ -700,7 +699,7 @@ export const descriptions = {
   "Ends the forwarding of a filter.": "停止转发一个过滤器。",
   "Subscribes at the other broker, until the plugin is reloaded.": "在对端订阅，直到插件重新加载。",
   "Unsubscribes at the other broker.": "在对端取消订阅。",
-  "Lists the messages that the other broker has refused, the newest first.": "列出被对端拒绝的消息，最新的在前。",
+  "Lists the dead letters of the buffer bridge:NAME on one node.": "列出一个节点上缓冲区 bridge:NAME 的死信。",
   "Queues the refused messages again.": "将被拒绝的消息重新放入队列。",
   "Deletes the refused messages.": "删除被拒绝的消息。",
   "bridges use TLS 1.2 and 1.3 with certificates and their safe cipher suites":
@@ -972,8 +971,7 @@ export const descriptions = {
   "Sets the counters of a rule to 0.": "将规则的计数清零。",
   "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test.":
     "最多等待 5 秒，取得一条符合 rawsql 中 FROM 的消息或事件，作为测试的 ctx 返回。",
-  "Lists the refused records of a rule, the newest of each node and action first.":
-    "列出规则被拒绝的记录，每个节点和动作最新的在前。",
+  "Lists the dead letters of all buffers of a rule.": "列出规则所有缓冲区的死信。",
   "With `at_least_once` a message is acknowledged when its copy is on a quorum of disks, and a full buffer refuses publishers.":
     "选择 `at_least_once` 时，副本写入多数节点的磁盘后才确认消息，缓冲区满时拒绝发布者。",
   "With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.":

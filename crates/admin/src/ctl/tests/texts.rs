@@ -71,7 +71,7 @@ const CASES: &[(&str, u8, &str)] = &[
         sent         : 5\ndropped      : 0\ndead letters : 1\nlast error   : denied\n"),
     ("bridges dead-letters b", 0, "DeadLetter(topic=up/1, time=7, error=denied, payload=x)\n"),
     ("bridges dead-letters b resend", 0, "ok\n"),
-    ("bridges dead-letters b skip", 0, "ok\n"),
+    ("bridges dead-letters b skip", 0, "Dead letters made: 1\n"),
     ("bridges dead-letters b delete", 0, "ok\n"),
     ("buffers list", 0, "buffer(name='r/a', node='e@h', queued=2, queued_bytes=300, oldest_ms=4000, mean_delay_ms=12, success=5, \
         dropped=0, dead_letters=1, is_failing=true, last_error='denied')\n"),
@@ -257,7 +257,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("rules delete r", 0, "ok\n"),
     ("rules dead-letters r", 0, ""),
     ("rules dead-letters r resend", 0, "ok\n"),
-    ("rules dead-letters r skip", 0, "ok\n"),
+    ("rules dead-letters r skip", 0, "Dead letters made: 1\n"),
     ("rules dead-letters r delete", 0, "ok\n"),
     ("rule-actions list", 0, ACTION_LINE),
     ("rule-actions show a", 0, ACTION_LINE),

@@ -46,7 +46,7 @@ pub(super) struct SqlSink<T> {
     last_conflict: Mutex<Option<Instant>>,
     serial: Semaphore,
     witness: Arc<Witness>,
-    /// Those of the resource's actions, by their statements. An action keeps its witness when its rule is edited.
+    /// The witnesses of the resource's actions, by their statements. An action keeps its own when its rule is edited.
     witnesses: Mutex<HashMap<String, Weak<Witness>>>,
 }
 
