@@ -18,6 +18,7 @@ use mqtt::packet::AckKind;
 use mqtt::session::packet_bytes_max;
 use mqtt::{Now, Packet, Property, QoS, Reason, Version};
 use net::pipe::{PolledEnd, Reserve};
+use net::tls::identity::Credential;
 use node::listener::Listener;
 use node::listeners::GatewayListener;
 use node::{GatewayClient, Node};
@@ -95,13 +96,13 @@ impl Pipes {
         }
     }
 
-    /// Begins a login. `certificate` is that of the client, as DER.
+    /// Begins a login.
     pub fn open(
         &mut self,
         session: SessionId,
         listener: &Arc<Listener>,
         peer: SocketAddr,
-        certificate: Option<&[u8]>,
+        credential: Option<&Credential>,
         login: &Login<'_>,
     ) -> Result<(), Reason> {
         debug_assert!(!self.pipes.contains(session.0 as usize), "the number of a new session is free");
@@ -111,7 +112,7 @@ impl Pipes {
         self.packet.clear();
         packets::connect(login, &self.zone, &mut self.packet)?;
         let Login { client_id, acts_as, version, is_authenticated, .. } = *login;
-        let client = GatewayClient { peer, client_id, acts_as, version, is_authenticated, certificate };
+        let client = GatewayClient { peer, client_id, acts_as, version, is_authenticated, credential };
         let end = self.node.open_gateway_session(listener, client)?.polled(self.news.clone(), session.0);
         end.send(&self.packet);
         self.logins.begin(session, peer.ip(), self.packet.len());

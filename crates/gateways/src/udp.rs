@@ -268,8 +268,8 @@ impl Effects for UdpEffects {
     fn open(&mut self, session: SessionId, peer: &Peer, login: &Login<'_>) -> Result<(), Reason> {
         let (port, _) = self.routes.back_to(peer);
         let (listener, address) = (self.ports[port].listener.current(), self.address(peer));
-        let certificate = self.association(peer).and_then(|(secure, id)| secure.server.certificate(id));
-        self.pipes.open(session, &listener, address, certificate.as_deref(), login)?;
+        let credential = self.association(peer).and_then(|(secure, id)| secure.server.credential(id));
+        self.pipes.open(session, &listener, address, credential.as_ref(), login)?;
         if let Some((secure, id)) = self.association(peer) {
             secure.attach(session, id);
         }

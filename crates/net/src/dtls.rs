@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use openssl::ssl::SslContext;
 
+use crate::tls::identity::Credential;
 use crate::udp::Path;
 use associations::Associations;
 pub use associations::Standing;
@@ -97,9 +98,16 @@ impl Server {
         self.associations.get(id).map(|it| it.path.remote)
     }
 
-    /// The certificate of the device, as DER.
-    pub fn certificate(&self, id: AssociationId) -> Option<Vec<u8>> {
-        self.associations.get(id)?.engine.certificate()
+    /// The PSK identity or the certificate of the device. It is known until the last event of the association is handled.
+    pub fn credential(&self, id: AssociationId) -> Option<Credential> {
+        self.associations
+            .get(id)
+            .map_or_else(|| self.output.ended.get(&id).cloned(), |it| it.engine.credential())
+    }
+
+    /// Sends close_notify to a device, and forgets its association.
+    pub fn end(&mut self, id: AssociationId) {
+        self.associations.close(id, &mut self.output);
     }
 
     /// The time for the next call of [`Server::expire`].
@@ -131,6 +139,9 @@ impl Server {
 
     /// Takes the next event. The caller takes all events and datagrams in each turn, as their queues have no limit of their own.
     pub fn next_event(&mut self) -> Option<Event> {
+        if self.output.events.is_empty() {
+            self.output.ended.clear();
+        }
         self.output.events.pop_front()
     }
 

@@ -22,7 +22,7 @@ pub struct Peer {
     pub via: u8,
     /// The DTLS association, if there is one.
     pub association: Option<NonZeroU32>,
-    /// A keyed hash of the PSK identity or the certificate that the peer has proved.
+    /// A hash of the PSK identity or the certificate that the peer has proved, the same in all nodes.
     pub credential: Option<NonZeroU64>,
 }
 

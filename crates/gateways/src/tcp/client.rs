@@ -7,6 +7,7 @@ use std::sync::Arc;
 use config::Zone;
 use mqtt::{Now, Reason};
 use net::stream::Stream;
+use net::tls::identity::Credential;
 use node::listeners::GatewayListener;
 use platform::Clock;
 use protocols::session::{End, Login, Request, SessionId, Sessions};
@@ -240,7 +241,7 @@ impl Effects for TcpEffects<'_> {
             session,
             &listener.current(),
             *peer,
-            self.stream.peer_certificate().as_deref(),
+            self.stream.peer_certificate().map(Credential::Certificate).as_ref(),
             login,
         )?;
         self.pipes.absorb_bursts(session);

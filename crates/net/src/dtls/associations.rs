@@ -83,11 +83,11 @@ impl Associations {
         }
         let id = loop {
             self.last_id = self.last_id.checked_add(1).unwrap_or(AssociationId::MIN);
-            if !self.all.contains_key(&self.last_id) {
+            if self.last_id != AssociationId::MAX && !self.all.contains_key(&self.last_id) {
                 break self.last_id;
             }
         };
-        let device = Device { id, origin: path, credential: engine.credential() };
+        let device = Device { id, origin: path, credential: engine.fingerprint() };
         let weak = engine.certificate().map(|der| Weaknesses::of_certificate(&der));
         output.events.push_back(Event::Established(device, weak.unwrap_or_default()));
         // The Finished had the number 0.
@@ -210,12 +210,15 @@ impl Associations {
         }
     }
 
-    fn close(&mut self, id: AssociationId, output: &mut Output) {
+    pub fn close(&mut self, id: AssociationId, output: &mut Output) {
         let Some(mut it) = self.all.remove(&id) else { return };
         self.by_path.remove(&(it.path, id));
         self.roaming.remove(id, it.path.remote.ip(), it.next);
         self.strangers.remove(id);
         self.known.remove(id);
+        if !output.events.is_empty() {
+            output.ended.extend(it.engine.credential().map(|credential| (id, credential)));
+        }
         it.engine.close();
         it.engine.flush(&it.path, output);
     }

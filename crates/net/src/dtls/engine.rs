@@ -5,12 +5,13 @@ use std::io::Cursor;
 use std::num::NonZeroU64;
 
 use openssl::error::ErrorStack;
+use openssl::sha::sha256;
 use openssl::ssl::{ErrorCode, Ssl, SslContext, SslStream};
 
 use super::output::Output;
 use super::record::{CLIENT_HELLO, Record, TEXT_BYTES_MAX, VERSION_1_2, handshake_record, records};
-use super::secret;
 use crate::tls::ffi;
+use crate::tls::identity::Credential;
 use crate::tls::openssl_io::{Pipes, failure};
 use crate::udp::Path;
 
@@ -128,12 +129,19 @@ impl Engine {
         self.stream.ssl().psk_identity().is_some()
     }
 
-    pub fn credential(&self) -> Option<NonZeroU64> {
-        let hash = match self.stream.ssl().psk_identity() {
-            Some(identity) => secret::hash(&[b"identity", identity]),
-            None => secret::hash(&[b"certificate", &self.certificate()?]),
-        };
-        NonZeroU64::new((u128::from_be_bytes(hash) as u64).max(1))
+    pub fn credential(&self) -> Option<Credential> {
+        let identity =
+            self.stream.ssl().psk_identity().map(|identity| Credential::PskIdentity(identity.into()));
+        identity.or_else(|| self.certificate().map(Credential::Certificate))
+    }
+
+    /// Stored LwM2M registrations contain this value, so it must stay the same in all nodes and releases.
+    pub fn fingerprint(&self) -> Option<NonZeroU64> {
+        let hash = sha256(&match self.credential()? {
+            Credential::PskIdentity(identity) => [&b"identity"[..], &identity].concat(),
+            Credential::Certificate(der) => [&b"certificate"[..], &der].concat(),
+        });
+        NonZeroU64::new(u64::from_be_bytes(*hash.first_chunk()?).max(1))
     }
 
     fn text_bytes_max(&self) -> usize {

@@ -1,13 +1,14 @@
 //! The results of a server: events for the gateway, and datagrams for the socket.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::num::{NonZeroU32, NonZeroU64};
 
+use crate::tls::identity::Credential;
 use crate::tls::weak::Weaknesses;
 use crate::udp::Path;
 
-/// The number of an association in its server. It is not used again before 2³² others.
+/// The number of an association in its server. It is not used again before 2³² others, and is never the highest number.
 pub type AssociationId = NonZeroU32;
 
 /// The facts about an association that never change.
@@ -16,7 +17,7 @@ pub struct Device {
     pub id: AssociationId,
     /// The path of the handshake.
     pub origin: Path,
-    /// A keyed hash of the PSK identity or the certificate, the same for all listeners of the process.
+    /// A hash of the PSK identity or the certificate, the same in all nodes.
     pub credential: Option<NonZeroU64>,
 }
 
@@ -37,4 +38,6 @@ pub enum Event {
 pub(super) struct Output {
     pub events: VecDeque<Event>,
     pub datagrams: VecDeque<(Path, Vec<u8>)>,
+    /// The credentials of associations that have ended while events wait. A device may send data and close_notify together.
+    pub ended: BTreeMap<AssociationId, Credential>,
 }

@@ -1,4 +1,4 @@
-//! A keyed hash for cookies and credentials. Its key lasts as long as the process.
+//! A keyed hash for cookies. Its key lasts as long as the process.
 
 use std::sync::LazyLock;
 

@@ -10,6 +10,7 @@ use super::associations::{KNOWN_MS, STRANGER_MS, STRANGERS_MAX};
 use super::handshakes::{HANDSHAKES_KEPT, HANDSHAKES_MAX};
 use super::record::{HELLO_VERIFY_REQUEST, records};
 use super::{Event, Standing};
+use crate::tls::identity::Credential;
 use lab::{CCM8, Client, Lab, firmware, path};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -215,4 +216,17 @@ fn close_notify_ends_an_association_and_an_oversized_text_does_not() {
     lab.server.close();
     client.read(&lab.sent_to(client.path));
     assert_eq!(client.stream.get_shutdown(), ShutdownState::RECEIVED);
+}
+
+#[test]
+fn the_credential_is_known_for_data_that_comes_together_with_close_notify() {
+    let (mut lab, mut client) = keyed();
+    let device = lab.connect(&mut client);
+    assert_eq!(device.credential.map(u64::from), Some(0xf91f_0189_eec7_0140));
+    let data = client.seal(b"last");
+    client.stream.shutdown().unwrap();
+    lab.ask(client.path, &[data, client.written()].concat());
+    assert_eq!(lab.server.next_event(), Some(Event::Data(device, b"last".into())));
+    assert_eq!(lab.server.credential(device.id), Some(Credential::PskIdentity(b"a".into())));
+    assert_eq!((lab.server.next_event(), lab.server.credential(device.id)), (None, None));
 }

@@ -14,6 +14,15 @@ use x509_parser::prelude::{
 /// Maximum length of a user name or client id in MQTT.
 const NAME_BYTES_MAX: usize = u16::MAX as usize;
 
+/// The proof of a client in its handshake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Credential {
+    /// The identity of a pre-shared key.
+    PskIdentity(Vec<u8>),
+    /// A verified certificate, as DER.
+    Certificate(Vec<u8>),
+}
+
 /// The parts of a certificate that a listener uses as names.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Identity {
@@ -36,6 +45,17 @@ pub struct Names {
 }
 
 impl Identity {
+    /// Returns the names from a credential. A PSK identity counts as a common name and as a subject.
+    pub fn of_credential(&self, credential: &Credential) -> Names {
+        match credential {
+            Credential::Certificate(der) => self.of_certificate(der),
+            Credential::PskIdentity(identity) => {
+                let name = str::from_utf8(identity).ok().filter(|name| !name.is_empty());
+                self.named(|_| Some(name.map(str::to_owned)))
+            }
+        }
+    }
+
     /// Returns the names from a certificate in DER.
     pub fn of_certificate(&self, der: &[u8]) -> Names {
         let parsed = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use mqtt::Reason;
 use net::pipe::ClientEnd;
+use net::tls::identity::Credential;
 use platform::Clock;
 
 use super::Node;
@@ -24,8 +25,8 @@ pub struct GatewayClient<'a> {
     pub version: &'a str,
     /// The gateway admits it, so no back end is asked. Bans and the ACL still apply.
     pub is_authenticated: bool,
-    /// Its verified certificate, as DER.
-    pub certificate: Option<&'a [u8]>,
+    /// The PSK identity or the certificate that it has proved.
+    pub credential: Option<&'a Credential>,
 }
 
 impl Node {
@@ -39,7 +40,7 @@ impl Node {
         listener: &Arc<Listener>,
         client: GatewayClient<'_>,
     ) -> Result<ClientEnd, Reason> {
-        let GatewayClient { peer, client_id, acts_as, version, is_authenticated, certificate } = client;
+        let GatewayClient { peer, client_id, acts_as, version, is_authenticated, credential } = client;
         let second = Clock::epoch().0 / 1_000;
         if self.phase() != Phase::Running {
             return Err(Reason::ServerUnavailable);
@@ -51,7 +52,7 @@ impl Node {
             tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
             return Err(if listener.allows(peer.ip()) { Reason::ServerBusy } else { Reason::NotAuthorized });
         }
-        let names = certificate.map(|der| Arc::new(listener.identity.of_certificate(der)));
+        let names = credential.map(|credential| Arc::new(listener.identity.of_credential(credential)));
         let gateway = GatewayLogin {
             endpoint: listener.endpoint_for(version),
             acts_as: acts_as.map(Arc::from),

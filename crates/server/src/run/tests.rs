@@ -47,7 +47,7 @@ fn open(node: &Node) -> Result<ClientEnd, mqtt::Reason> {
         acts_as: None,
         version: "",
         is_authenticated: false,
-        certificate: None,
+        credential: None,
     };
     node.open_gateway_session(&listener, client)
 }
