@@ -248,8 +248,14 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
     assert!(keyed(&node, "pump", "31323334") && !keyed(&node, "pump", "31323335"));
     assert_eq!(answer(&folder, node.port(2), ""), ACCEPTED);
     node.stop();
-    fs::write(node.root.join("etc/psk.txt"), "pump:1234\nno key\n").unwrap();
+    fs::write(node.root.join("etc/psk.txt"), b"pump:1234\nno key\nraw:\xff\0\x80 \n[hex]\nurn:7:0a00\n")
+        .unwrap();
     node.emqx(&["check_conf"]).has("psk.txt: line 2: no \":\" between identity and key").fails();
+    node.start();
+    node.logs("a line of pre-shared keys is skipped");
+    assert!(
+        keyed(&node, "pump", "31323334") && keyed(&node, "raw", "ff008020") && keyed(&node, "urn:7", "0a00")
+    );
 }
 
 /// Returns whether the server agrees to short records, and the length of the longest that it sends.

@@ -187,8 +187,9 @@ fn check_conf(install: &Install) -> ExitCode {
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
             lines.extend(texts::without_effect(&settings, |key| settings.matters(key)));
             print(&lines.join("\n"));
-            // The node would start, but without some of the listeners.
-            if found.closed.is_empty() { ExitCode::SUCCESS } else { fail(&texts::closed(&found.closed)) }
+            // The node would start, but without some of the listeners or keys.
+            let missing = [texts::closed(&found.closed), found.skipped_keys.join("\n")].join("\n");
+            if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }
         }
         Err(problems) => fail(&problems),
     }

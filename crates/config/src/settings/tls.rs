@@ -99,7 +99,8 @@ settings! {
     pub struct Psk(reader, ciphers: Vec<String>) @ NewConnections {
         /// Cipher suites by their OpenSSL names.
         ciphers: Vec<String> = ciphers;
-        /// File of pre-shared keys for the listeners with `psk_ciphers`, one `IDENTITY:KEY` per line. The key is the text itself.
+        /// File of pre-shared keys for the listeners with `psk_ciphers`, one `IDENTITY:KEY` per line. The key is its bytes
+        /// as they are, and hexadecimal after a line `[hex]`.
         file: PathBuf = path, ["psk.file.path": Text = "etc/psk.txt"];
         /// Separator between identity and key.
         delimiter: String = string, ["psk.file.delimiter": Text = ":"];

@@ -152,6 +152,11 @@ impl ListenerTls {
             verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?.map(Arc::new),
             keys: self.psk.as_ref().map(Keys::read).transpose()?,
         };
+        if let Some((psk, keys)) = self.psk.as_ref().zip(files.keys.as_ref()) {
+            for fault in &keys.faults {
+                tracing::warn!(file = %psk.file.display(), fault, "a line of pre-shared keys is skipped");
+            }
+        }
         let rustls = rustls_config::new(self, suites, &files);
         let config = if is_quic {
             let mut config = rustls?;

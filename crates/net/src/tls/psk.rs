@@ -1,7 +1,9 @@
 //! Pre-shared keys (`etc/psk.txt` of the plugin `emqx_psk_file`).
+//!
+//! A line is `IDENTITY:KEY`. The key is its bytes as they are, as in EMQ X: `1234` has four bytes. Any prefix for hexadecimal could
+//! be the start of such a key, so the lines `[hex]` and `[raw]` choose the form of the keys that follow.
 
 use std::collections::HashMap;
-use std::path::Path;
 
 use config::Psk;
 use config::text_file;
@@ -10,80 +12,147 @@ use super::error::TlsError;
 
 /// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 256;
+/// Most invalid lines that are named.
+const FAULTS_MAX: usize = 20;
 
 /// Keys by identity.
-pub struct Keys(HashMap<Vec<u8>, Vec<u8>>);
+#[derive(Default)]
+pub struct Keys {
+    keys: HashMap<Vec<u8>, Vec<u8>>,
+    /// The lines that were skipped, each with its number and the cause. No text of a line is repeated, as it may be a key.
+    pub faults: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+enum Form {
+    Raw,
+    Hex,
+}
 
 impl Keys {
-    /// Reads lines of the form `IDENTITY:KEY`. The key is the text itself, as in EMQ X: `1234` has four bytes. If the file is
-    /// missing, there are no keys, and the log file has a warning.
+    /// Reads the file. If it is missing, there are no keys, and the log file has a warning.
     pub fn read(psk: &Psk) -> Result<Keys, TlsError> {
         if !psk.is_loaded {
-            return Ok(Keys(HashMap::new()));
+            return Ok(Keys::default());
         }
         if !psk.file.exists() {
             tracing::warn!(file = %psk.file.display(), "psk_ciphers are set, and there is no file of keys");
-            return Ok(Keys(HashMap::new()));
+            return Ok(Keys::default());
         }
-        let text = text_file::read(&psk.file, Some('#'));
-        let text = text.map_err(|why| TlsError::File { path: psk.file.clone(), cause: why.to_string() })?;
-        Keys::parse(&text, &psk.delimiter, &psk.file)
+        let bytes = std::fs::read(&psk.file).map_err(|why| TlsError::file(&psk.file, why))?;
+        Ok(Keys::parse(&bytes, &psk.delimiter))
     }
 
-    fn parse(text: &str, delimiter: &str, path: &Path) -> Result<Keys, TlsError> {
-        let mut keys = HashMap::new();
-        for (at, line) in text.lines().enumerate() {
-            let line = line.trim_end();
-            if line.trim_start().is_empty() {
-                continue;
+    fn parse(file: &[u8], delimiter: &str) -> Keys {
+        // A file of text may have any encoding and line end that editors write.
+        let text = text_file::decode(file, Some('#'));
+        let bytes =
+            text.as_ref().map_or(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file), String::as_bytes);
+        let (mut all, mut form) = (Keys::default(), Form::Raw);
+        for (number, line) in (1_usize..).zip(bytes.split(|byte| *byte == b'\n')) {
+            // White space at the end of a text is a slip. At the end of other bytes it belongs to the key.
+            let binary = line.strip_suffix(b"\r").unwrap_or(line);
+            match str::from_utf8(line).map_or(binary, |text| text.trim_end().as_bytes()) {
+                b"" => {}
+                b"[hex]" => form = Form::Hex,
+                b"[raw]" => form = Form::Raw,
+                line => match entry(line, delimiter, form) {
+                    Ok((identity, key)) => drop(all.keys.insert(identity.into(), key)),
+                    // An identity may begin with `#`, so only an invalid line is a comment.
+                    Err(_) if line.starts_with(b"#") => {}
+                    Err(cause) if all.faults.len() < FAULTS_MAX => {
+                        all.faults.push(format!("line {number}: {cause}"))
+                    }
+                    Err(_) => {}
+                },
             }
-            let wrong = |cause: &str| {
-                let cause = format!("line {}: {cause}", at + 1);
-                Err(TlsError::file(path, cause))
-            };
-            match line.split_once(delimiter) {
-                // A comment. Lines with a delimiter are keys, as an identity may begin with `#`.
-                None if line.starts_with('#') => continue,
-                None => return wrong(&format!("no \"{delimiter}\" between identity and key")),
-                Some((_, "")) => return wrong("the key is empty"),
-                Some((_, key)) if key.len() > KEY_BYTES_MAX => {
-                    return wrong(&format!("the key is longer than {KEY_BYTES_MAX} bytes"));
-                }
-                Some((identity, key)) => keys.insert(identity.into(), key.into()),
-            };
         }
-        Ok(Keys(keys))
+        all
     }
 
     /// Copies the key of an identity into `buffer` and returns its length; 0 if there is none.
     pub(crate) fn key(&self, identity: &[u8], buffer: &mut [u8]) -> usize {
-        let Some(key) = self.0.get(identity) else { return 0 };
+        let Some(key) = self.keys.get(identity) else { return 0 };
         let Some(buffer) = buffer.get_mut(..key.len()) else { return 0 };
         buffer.copy_from_slice(key);
         key.len()
     }
 }
 
+/// Returns the identity and the key of a line.
+fn entry<'a>(line: &'a [u8], delimiter: &str, form: Form) -> Result<(&'a [u8], Vec<u8>), String> {
+    let mut places = (0..line.len()).filter(|at| line[*at..].starts_with(delimiter.as_bytes()));
+    // A raw key may contain the delimiter. A hexadecimal one cannot, so its identity may, as in `urn:imei:1`.
+    let at = match form {
+        Form::Raw => places.next(),
+        Form::Hex => places.next_back(),
+    };
+    let at = at.ok_or_else(|| format!("no \"{delimiter}\" between identity and key"))?;
+    let (identity, written) = (&line[..at], &line[at + delimiter.len()..]);
+    let key = match form {
+        Form::Raw => written.to_vec(),
+        Form::Hex => from_hex(written.trim_ascii()).ok_or("the key is not pairs of hexadecimal digits")?,
+    };
+    match key.len() {
+        0 => Err("the key is empty".into()),
+        1..=KEY_BYTES_MAX => Ok((identity, key)),
+        _ => Err(format!("the key is longer than {KEY_BYTES_MAX} bytes")),
+    }
+}
+
+fn from_hex(digits: &[u8]) -> Option<Vec<u8>> {
+    let (pairs, []) = digits.as_chunks::<2>() else { return None };
+    let value = |digit: u8| char::from(digit).to_digit(16);
+    pairs.iter().map(|[high, low]| u8::try_from(value(*high)? * 16 + value(*low)?).ok()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn lines_consist_of_an_identity_and_a_key() {
-        let parse = |text, delimiter| Keys::parse(text, delimiter, Path::new("psk.txt"));
-        let keys = parse("# keys\npump 1:1234\r\n\n\nvalve:a:b\n", ":").expect("good lines");
+    fn key(keys: &Keys, identity: &str) -> Vec<u8> {
         let mut buffer = [0; KEY_BYTES_MAX];
-        assert_eq!((keys.key(b"pump 1", &mut buffer), &buffer[..4]), (4, b"1234".as_slice()));
-        assert_eq!((keys.key(b"valve", &mut buffer), &buffer[..3]), (3, b"a:b".as_slice()));
-        assert_eq!(keys.key(b"pump", &mut buffer), 0);
-        assert_eq!(keys.key(b"valve", &mut [0; 2]), 0);
-        assert_eq!(parse("a=b", "=").expect("another delimiter").key(b"a", &mut buffer), 1);
-        let long = format!("x:{}", "k".repeat(KEY_BYTES_MAX + 1));
-        for (text, cause) in
-            [("a:1\nb", "line 2: no \":\""), ("a:", "line 1: the key is empty"), (&long, "longer")]
-        {
-            let why = parse(text, ":").err().expect("refused").to_string();
-            assert!(why.contains(cause) && why.contains("psk.txt"), "{why}");
+        let length = keys.key(identity.as_bytes(), &mut buffer);
+        buffer[..length].to_vec()
+    }
+
+    #[test]
+    fn a_key_of_text_means_the_same_in_every_encoding_and_beside_binary_keys() {
+        let text = "# keys\npump 1:1234 \r\n\n\nvalve:a:b\n#7:0x12\nfan:hex:\u{e9}\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let with_binary = ["\u{feff}".as_bytes(), text.as_bytes(), b"other:\xff\n"].concat();
+        for file in [text.as_bytes(), text.replace('\n', "\r").as_bytes(), &utf16, &with_binary] {
+            let keys = Keys::parse(file, ":");
+            let found = ["pump 1", "valve", "#7", "fan", "pump"].map(|identity| key(&keys, identity));
+            assert_eq!(found, ["1234", "a:b", "0x12", "hex:\u{e9}", ""].map(|it| it.as_bytes().to_vec()));
+            assert!(keys.faults.is_empty() && keys.key(b"valve", &mut [0; 2]) == 0);
         }
+        assert_eq!(key(&Keys::parse(b"a=>b", "=>"), "a"), b"b");
+    }
+
+    #[test]
+    fn a_key_may_be_any_bytes_raw_or_in_hexadecimal() {
+        let file = b"raw:\xff\0:\r\x80 \ndos:\xfe\t\r\n[hex]\nurn:imei:1:000aFF0d\n# a: b\n[raw]\ntext:00\n";
+        let keys = Keys::parse(file, ":");
+        assert_eq!(key(&keys, "raw"), b"\xff\0:\r\x80 ");
+        assert_eq!(key(&keys, "dos"), b"\xfe\t");
+        assert_eq!(key(&keys, "urn:imei:1"), b"\0\n\xff\r");
+        assert_eq!((key(&keys, "text"), keys.faults), (b"00".to_vec(), vec![]));
+    }
+
+    #[test]
+    fn an_invalid_line_is_named_without_its_text_and_the_others_count() {
+        let file =
+            format!("a:1\nsecret\nb:\nc:{}\n[hex]\nd:123\ne:+1\nf:31\n", "k".repeat(KEY_BYTES_MAX + 1));
+        let keys = Keys::parse(file.as_bytes(), ":");
+        assert_eq!(["a", "c", "d", "f"].map(|identity| key(&keys, identity).len()), [1, 0, 0, 1]);
+        let faults = [
+            "line 2: no \":\" between identity and key",
+            "line 3: the key is empty",
+            "line 4: the key is longer than 256 bytes",
+            "line 6: the key is not pairs of hexadecimal digits",
+            "line 7: the key is not pairs of hexadecimal digits",
+        ];
+        assert_eq!(keys.faults, faults);
     }
 }

@@ -12,6 +12,8 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// Listeners that would stay closed, a line each.
     pub closed: Vec<String>,
+    /// Invalid lines in the file of pre-shared keys, a line each.
+    pub skipped_keys: Vec<String>,
     /// The order in which sources are asked about clients, if the user's own systems are among them.
     pub login: Option<String>,
 }
@@ -36,10 +38,19 @@ pub fn examine(settings: &Settings) -> Result<Findings, String> {
     }
     warnings.extend(integration::bridge::Bridges::prepare(settings).filter_map(Result::err));
     if wrong.is_empty() {
-        Ok(Findings { warnings, closed, login: login_order(settings) })
+        Ok(Findings { warnings, closed, skipped_keys: skipped_keys(settings), login: login_order(settings) })
     } else {
         Err([wrong, closed].concat().join("\n"))
     }
+}
+
+fn skipped_keys(settings: &Settings) -> Vec<String> {
+    // All listeners have the same file.
+    let Some(psk) = settings.all_listeners().find_map(|it| it.tls.as_ref()?.psk.as_ref()) else {
+        return Vec::new();
+    };
+    let faults = tls::psk::Keys::read(psk).map(|keys| keys.faults).unwrap_or_default();
+    faults.iter().map(|fault| format!("The node skips this key: {}: {fault}", psk.file.display())).collect()
 }
 
 fn login_order(settings: &Settings) -> Option<String> {

@@ -66,6 +66,7 @@ impl Report {
                 let closed =
                     found.closed.iter().map(|why| format!("One listener stays closed: {}", shown(why)));
                 report.faults.extend(closed);
+                report.faults.extend(found.skipped_keys.iter().map(|why| shown(why)));
             }
             Err(why) => report.faults.extend(why.lines().map(&shown)),
         }
