@@ -1,6 +1,7 @@
 """DTLS clients against a node, and an MQTT client on its peer. It runs in the node's folder, after the examples of the page."""
 
 import contextlib
+import http.server
 import json
 import os
 import queue
@@ -22,6 +23,7 @@ CCM8 = "PSK-AES128-CCM8"
 KEY = "-psk_identity pump-1 -psk " + b"0123456789abcdef".hex()
 COAP_KEY = "-u pump-1 -k 0123456789abcdef"
 GET, POST, PUT, CREATED, CHANGED, CONTENT = 1, 2, 3, 0x41, 0x44, 0x45
+BAD_REQUEST, FORBIDDEN = 0x80, 0x83
 SHIPPED = Path(__file__).parents[2] / "release/etc/plugins"
 
 
@@ -254,7 +256,7 @@ def an_observer_moves_and_hears_the_unload() -> None:
 
 def lwm2m_without_a_certificate() -> None:
     def is_read(device: Device, value: str) -> None:
-        application.client.publish("lwm2m/pump/dn", json.dumps({"reqID": 1, "msgType": "read", "data": {"path": "/3/0/0"}}))
+        application.client.publish("lwm2m/pump-1/dn", json.dumps({"reqID": 1, "msgType": "read", "data": {"path": "/3/0/0"}}))
         request = device.receive(lambda it: it[1] == GET and it not in answered)
         answered.add(request)
         token_bytes = request[0] & 15
@@ -265,24 +267,79 @@ def lwm2m_without_a_certificate() -> None:
     Path("etc/psk.txt").write_text("pump-1:0123456789abcdef\nother:1\n")
     load("lwm2m", certfile=None, keyfile=None, ciphers=None, psk_ciphers="PSK-AES128-CBC-SHA")
     for library in ("openssl", "gnutls"):
-        libcoap(library, f"{COAP_KEY} -m post -t 40 -e </3/0> coaps://127.0.0.1:{PORT}/rd?ep={library}&lt=900&lwm2m=1.0")
-        assert json.loads(application.receive())["data"]["ep"] == library
+        libcoap(library, f"{COAP_KEY} -m post -t 40 -e </3/0> coaps://127.0.0.1:{PORT}/rd?ep=pump-1&by={library}&lt=900&lwm2m=1.0")
+        assert json.loads(application.receive())["data"]["by"] == library
     relay = Relay(lossy=True)
     with Device(CCM8, f"{KEY} -sess_out session", relay.port) as device:
-        assert device.ask(POST, "rd?ep=pump&lt=900&lwm2m=1.0", b"</3/0>") == CREATED
+        assert device.ask(POST, "rd?ep=pump-1&lt=900&lwm2m=1.0", b"</3/0>") == CREATED
         assert json.loads(application.receive())["msgType"] == "register"
-        shown("../b/bin/emqx_ctl routes show lwm2m/pump/dn/#", "-> a")
+        shown("../b/bin/emqx_ctl routes show lwm2m/pump-1/dn/#", "-> a")
         relay.move("127.0.0.2")
-        assert device.ask(POST, "rd/pump") == CHANGED
+        assert device.ask(POST, "rd/pump-1") == CHANGED
         is_read(device, "moved")
     with Device(CCM8, "-psk_identity other -psk 31") as device:
-        assert device.ask(POST, "rd/pump") >> 5 == 4
+        assert device.ask(POST, "rd/pump-1") >> 5 == 4
+        assert device.ask(POST, "rd?ep=pump-1&lwm2m=1.0") == BAD_REQUEST
     relay.move("127.0.0.3")
     # The second handshake comes from the address of the first.
     for options in ("-sess_in session", "-no_ticket"):
         with Device(CCM8, f"{KEY} {options}", relay.port) as device:
-            assert device.ask(POST, "rd/pump") == CHANGED
+            assert device.ask(POST, "rd/pump-1") == CHANGED
             is_read(device, options)
+    # After a restart of the gateway the handshake is enough.
+    load("lwm2m", certfile=None, keyfile=None, ciphers=None, psk_ciphers=CCM8)
+    with Device(CCM8, KEY) as device:
+        shown("bin/emqx_ctl clients show pump-1", "peername=127.0.0.1:")
+        shown("../b/bin/emqx_ctl routes show lwm2m/pump-1/dn/#", "-> a")
+        is_read(device, "restored")
+
+
+def a_certificate_proves_one_lwm2m_device() -> None:
+    load("lwm2m", verify="verify_peer", cacertfile="ca.pem")
+    with Device("ECDHE-ECDSA-AES128-CCM8", "-cert pump.pem -key pump.key") as device:
+        assert [device.ask(POST, f"rd?ep={name}&lwm2m=1.0") for name in ("pump-3", "pump-2")] == [BAD_REQUEST, CREATED]
+        assert json.loads(application.receive())["data"]["ep"] == "pump-2"
+
+
+def the_identity_reaches_the_acl_and_a_back_end() -> None:
+    class BackEnd(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            logins.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response(200)
+            self.end_headers()
+
+    logins: list[bytes] = []
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), BackEnd)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    url = f"http://127.0.0.1:{server.server_port}/"
+    Path("etc/plugins/emqx_auth_http.conf").write_text(f"auth.http.auth_req.url = {url}\nauth.http.auth_req.params = key=%C\n")
+    shown("bin/emqx_ctl plugins load emqx_auth_http", "successfully")
+    shown("bin/emqx_ctl acl add username pump-1 closed pub deny", "ok")
+    load("coap", psk_ciphers=CCM8, peer_cert_as_username="cn", peer_cert_as_clientid="cn")
+    with Device(CCM8, KEY) as device:
+        assert device.ask(PUT, "mqtt/closed?c=any&u=any", b"1") == FORBIDDEN
+        shown("bin/emqx_ctl clients show pump-1", "username=pump-1")
+    assert b"key=pump-1" in logins, logins
+    run("bin/emqx_ctl plugins unload emqx_auth_http")
+
+
+def a_silent_new_address_gets_only_its_allowance() -> None:
+    load("coap", psk_ciphers=CCM8)
+    relay = Relay()
+    with Device(CCM8, KEY, relay.port) as device:
+        # A NON registration with the token 0x0001.
+        device.pipe.send(b"\x52\1\0\1\0\1\x60\x54mqtt\5flood\x43c=f")
+        device.receive(lambda it: it[1] == CONTENT)
+        shown("../b/bin/emqx_ctl routes show flood", "-> a")
+        relay.move("127.0.0.2")
+        assert device.ask(GET, "mqtt/ping?c=f") == CONTENT
+        began, received = time.monotonic(), 0
+        device.pipe.settimeout(PATIENCE)
+        # The client ends when it gets close_notify.
+        while application.client.publish("flood", b"x" * 1000) and (notification := device.pipe.recv(2048)):
+            received += len(notification)
+            assert received < 270_000 + 1000 * (time.monotonic() - began)
+        assert received > 200_000, received
 
 
 def memory() -> None:
@@ -307,6 +364,9 @@ STEPS = [
     loss,
     an_observer_moves_and_hears_the_unload,
     lwm2m_without_a_certificate,
+    a_certificate_proves_one_lwm2m_device,
+    the_identity_reaches_the_acl_and_a_back_end,
+    a_silent_new_address_gets_only_its_allowance,
 ]
 for step in [memory] if "memory" in sys.argv else STEPS:
     step()

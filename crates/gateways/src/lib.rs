@@ -2,6 +2,7 @@
 
 mod object_files;
 pub mod pipes;
+mod registrations;
 mod service;
 pub mod tcp;
 pub mod thread;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::gateways::{Kind, Options};
 use net::listen::ListenSocket;
@@ -11,11 +12,16 @@ use node::listeners::GatewayListener;
 use protocols::lwm2m::Objects;
 use protocols::seed::Seed;
 use protocols::{coap, lwm2m, sn};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, oneshot, watch};
+use tokio::task::JoinSet;
 
+use crate::registrations::restorer::{Restorer, set_serving};
 use crate::thread::Running;
 use crate::topic_ids::{ClusterStore, member_changes};
-use crate::{object_files, tcp, udp};
+use crate::{object_files, registrations, tcp, udp};
+
+/// The longest time for which the start of the LwM2M gateway waits for its stored devices. The others follow in the background.
+const RESTORE_WAIT: Duration = Duration::from_secs(2);
 
 /// The gateways of a node.
 pub struct Gateways {
@@ -55,12 +61,15 @@ impl Gateways {
                 }
             }
         }
+        if !running.contains_key(&Kind::Lwm2m) {
+            set_serving(&self.node, &self.node.name, false);
+        }
     }
 
     /// The same, but this gateway also restarts if its object files have changed.
     pub async fn reload(&self, kind: Kind) {
         let mut running = self.running.lock().await;
-        if let Some(Gateway { setup, thread: Thread::Lwm2m(_, objects) }) = running.get(&kind)
+        if let Some(Gateway { setup, thread: Thread::Lwm2m(_, objects, _) }) = running.get(&kind)
             && let Options::Lwm2m(options) = &setup.options
             && read_objects(options).await.is_ok_and(|read| read != *objects)
             && let Some(outdated) = running.remove(&kind)
@@ -82,7 +91,7 @@ impl Gateways {
     /// Returns the LwM2M gateway, if it runs.
     pub async fn lwm2m(&self) -> Option<Arc<Running<lwm2m::Gateway>>> {
         match &self.running.lock().await.get(&Kind::Lwm2m)?.thread {
-            Thread::Lwm2m(thread, _) => Some(thread.clone()),
+            Thread::Lwm2m(thread, ..) => Some(thread.clone()),
             _ => None,
         }
     }
@@ -118,8 +127,16 @@ impl Gateways {
             Options::Coap(_) => Thread::Coap(udp::start(name, node, sockets()?, coap::Gateway::new(seed))?),
             Options::Lwm2m(options) => {
                 let objects = read_objects(&options).await?;
-                let machine = lwm2m::Gateway::new(options, objects.clone(), seed, now);
-                Thread::Lwm2m(Arc::new(udp::start(name, node, sockets()?, machine)?), objects)
+                let bytes_max = options.max_stored_bytes;
+                let store = Box::new(registrations::ClusterStore::new(node.clone(), bytes_max));
+                let machine = lwm2m::Gateway::new(options, objects.clone(), seed, now).with_store(store);
+                let gateway = Arc::new(udp::start(name, node.clone(), sockets()?, machine)?);
+                let (restorer, mut task) =
+                    (Restorer { node, gateway: gateway.clone(), bytes_max }, JoinSet::new());
+                let (first_pass, has_passed) = oneshot::channel();
+                task.spawn(restorer.run(self.member_changes.clone(), first_pass));
+                let _ = tokio::time::timeout(RESTORE_WAIT, has_passed).await;
+                Thread::Lwm2m(gateway, objects, task)
             }
             Options::Stomp(options) => {
                 let socket = ListenSocket::Tcp(ports[0].socket()?.into());
@@ -138,11 +155,14 @@ struct Gateway {
 impl Gateway {
     /// Ends its sessions, and releases its ports.
     async fn stop(self) {
-        match &self.thread {
+        match self.thread {
             Thread::Sn(thread) => thread.stop().await,
             Thread::Stomp(thread) => thread.stop().await,
             Thread::Coap(thread) => thread.stop().await,
-            Thread::Lwm2m(thread, _) => thread.stop().await,
+            Thread::Lwm2m(thread, _, restorer) => {
+                drop(restorer);
+                thread.stop().await;
+            }
         }
     }
 }
@@ -165,7 +185,7 @@ enum Thread {
     Sn(Running<sn::Gateway>),
     Stomp(Running<()>),
     Coap(Running<coap::Gateway>),
-    Lwm2m(Arc<Running<lwm2m::Gateway>>, Arc<Objects>),
+    Lwm2m(Arc<Running<lwm2m::Gateway>>, Arc<Objects>, JoinSet<()>),
 }
 
 /// A slow disk must not block the control thread.

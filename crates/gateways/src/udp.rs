@@ -1,5 +1,7 @@
 //! The driver of MQTT-SN, CoAP and LwM2M. All devices of a listener share its one socket, which is read and written in batches.
 
+mod effects;
+mod proofs;
 mod routes;
 mod secure;
 
@@ -8,20 +10,22 @@ use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-use config::gateways::Kind;
-use config::{Protocol, Zone};
+use config::Protocol;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Registry, Token};
 use mqtt::{Now, Reason};
-use net::dtls::{AssociationId, Standing};
+use net::dtls::Standing;
 use net::udp::{BATCH_MAX, Batch, Outbox};
 use node::Node;
 use node::listeners::GatewayListener;
-use protocols::datagram::{Effects, Machine, Peer};
-use protocols::session::{End, Event, Login, Request, SessionId, Sessions};
+use protocols::allowance::{Allowance, HEADER_BYTES};
+use protocols::datagram::{Machine, Peer};
+use protocols::seed::Seed;
+use protocols::session::{End, Event, Sessions};
 
 use crate::pipes::Pipes;
 use crate::thread::{self, Driver, Running};
+use effects::UdpEffects;
 use routes::{PORTS_MAX, Routes};
 use secure::Secure;
 
@@ -29,6 +33,8 @@ use secure::Secure;
 const BATCHES_PER_TURN: usize = 8;
 /// Milliseconds between two warnings about datagrams that were not sent.
 const WARNING_MS: u64 = 60_000;
+/// An unproved address may get this multiple of the bytes that it has sent (RFC 9000 §8).
+const AMPLIFICATION_MAX: usize = 3;
 
 /// Starts the thread of a gateway on sockets from [`net::udp::bind`].
 pub fn start<M: Machine + Send + 'static>(
@@ -45,8 +51,13 @@ pub fn start<M: Machine + Send + 'static>(
             registry.register(&mut SourceFd(&socket.as_raw_fd()), Token(number), Interest::READABLE)?;
         }
         let routes = Routes::new(ports.len());
-        let ports = ports.into_iter().map(|(listener, socket)| Port::new(&node, listener, socket)).collect();
-        Ok(Udp { machine, batch: Batch::default(), fx: UdpEffects { pipes, ports, routes, stranger: None } })
+        let ports = ports
+            .into_iter()
+            .map(|(listener, socket)| Port::new(&node, listener, socket))
+            .collect::<io::Result<_>>()?;
+        let allowance = Allowance::new(Seed(platform::random::bytes()));
+        let fx = UdpEffects { pipes, ports, routes, allowance, now: Now(0), stranger: None };
+        Ok(Udp { machine, batch: Batch::default(), fx })
     })
 }
 
@@ -89,8 +100,16 @@ impl<M: Machine> Udp<M> {
         {
             let origin = self.fx.routes.peer(number, &device.origin);
             let peer = Peer { association: Some(device.id), credential: device.credential, ..origin };
+            let Some(text) = text else {
+                self.machine.note_handshake(&peer, now, &mut self.fx);
+                continue;
+            };
             // The cookie has proved the address of the handshake, but no later one.
-            let is_proved = secure.server.address(device.id) == Some(device.origin.remote);
+            let address = secure.server.address(device.id);
+            let is_proved = address == Some(device.origin.remote);
+            if let Some(moved) = address.filter(|address| address.ip() != peer.ip) {
+                self.fx.allowance.refund(moved.ip(), AMPLIFICATION_MAX * (HEADER_BYTES + text.len()));
+            }
             self.fx.stranger = Some((peer, if is_proved { usize::MAX } else { text.len() }));
             self.machine.receive(&peer, &text, now, &mut self.fx);
         }
@@ -110,6 +129,7 @@ impl<M: Machine + Send + 'static> Driver for Udp<M> {
     }
 
     fn turn(&mut self, events: &Events, _: &Registry, now: Now) -> bool {
+        self.fx.now = now;
         for event in events {
             if let Some(port) = self.fx.ports.get_mut(event.token().0) {
                 port.is_readable = true;
@@ -162,6 +182,7 @@ impl<M: Machine + Send + 'static> Driver for Udp<M> {
 struct Port {
     listener: Arc<GatewayListener>,
     socket: UdpSocket,
+    address: SocketAddr,
     /// Set on a listener for DTLS.
     secure: Option<Secure>,
     /// Datagrams may wait that no event announces.
@@ -173,9 +194,10 @@ struct Port {
 }
 
 impl Port {
-    fn new(node: &Arc<Node>, listener: Arc<GatewayListener>, socket: UdpSocket) -> Port {
+    fn new(node: &Arc<Node>, listener: Arc<GatewayListener>, socket: UdpSocket) -> io::Result<Port> {
         let is_secure = listener.current().protocol == Protocol::Dtls;
-        Port {
+        Ok(Port {
+            address: socket.local_addr()?,
             secure: is_secure.then(|| Secure::new(node.clone(), listener.clone())),
             listener,
             socket,
@@ -183,7 +205,7 @@ impl Port {
             outbox: Outbox::default(),
             retry_at: None,
             warn_at: Now(0),
-        }
+        })
     }
 
     fn wake_at(&self) -> Option<Now> {
@@ -203,112 +225,6 @@ impl Port {
         {
             tracing::warn!(listener = %self.listener.current().id, datagrams, "the network has not taken some datagrams");
             self.warn_at = now.plus(WARNING_MS);
-        }
-    }
-}
-
-struct UdpEffects {
-    pipes: Pipes,
-    ports: Vec<Port>,
-    routes: Routes,
-    /// The sender of the datagram that the machine handles, and the bytes that it may still get as a stranger.
-    stranger: Option<(Peer, usize)>,
-}
-
-impl UdpEffects {
-    fn secured(&mut self) -> impl Iterator<Item = &mut Secure> {
-        self.ports.iter_mut().filter_map(|port| port.secure.as_mut())
-    }
-
-    fn association(&mut self, peer: &Peer) -> Option<(&mut Secure, AssociationId)> {
-        let (id, (port, _)) = (peer.association?, self.routes.back_to(peer));
-        Some((self.ports[port].secure.as_mut()?, id))
-    }
-
-    /// The address that a peer has now.
-    fn address(&mut self, peer: &Peer) -> SocketAddr {
-        self.association(peer).and_then(|(secure, id)| secure.server.address(id)).unwrap_or(peer.address())
-    }
-
-    fn detach(&mut self, session: SessionId, standing: Standing) {
-        self.secured().for_each(|secure| secure.detach(session, standing));
-    }
-
-    fn flush(&mut self, now: Now) {
-        self.ports.iter_mut().for_each(|port| port.flush(now));
-    }
-}
-
-impl AsMut<Pipes> for UdpEffects {
-    fn as_mut(&mut self) -> &mut Pipes {
-        &mut self.pipes
-    }
-}
-
-impl Sessions for UdpEffects {
-    fn zone(&self) -> &Zone {
-        self.pipes.zone()
-    }
-
-    fn request(&mut self, session: SessionId, request: Request<'_>) {
-        self.pipes.request(session, request);
-    }
-
-    fn has_capacity(&mut self, session: SessionId) -> bool {
-        self.pipes.has_capacity(session)
-    }
-
-    fn close(&mut self, session: SessionId, end: End) {
-        self.pipes.close(session, end);
-        self.detach(session, Standing::Known);
-    }
-}
-
-impl Effects for UdpEffects {
-    fn open(&mut self, session: SessionId, peer: &Peer, login: &Login<'_>) -> Result<(), Reason> {
-        let (port, _) = self.routes.back_to(peer);
-        let (listener, address) = (self.ports[port].listener.current(), self.address(peer));
-        let credential = self.association(peer).and_then(|(secure, id)| secure.server.credential(id));
-        self.pipes.open(session, &listener, address, credential.as_ref(), login)?;
-        if let Some((secure, id)) = self.association(peer) {
-            secure.attach(session, id);
-        }
-        Ok(())
-    }
-
-    fn follow(&mut self, session: SessionId, peer: &Peer) {
-        let address = self.address(peer);
-        self.pipes.request(session, Request::Moved(address));
-        // An LwM2M device does not return to its old association. A CoAP client may still have observations there.
-        let is_abandoned = self.ports[0].listener.kind == Kind::Lwm2m;
-        self.detach(session, if is_abandoned { Standing::Stranger } else { Standing::Known });
-        if let Some((secure, id)) = self.association(peer) {
-            secure.attach(session, id);
-            secure.keep(session);
-        }
-    }
-
-    fn send(&mut self, to: &Peer, datagram: &[u8]) {
-        if let Some((secure, id)) = self.association(to) {
-            return secure.server.send(id, datagram);
-        }
-        let (port, path) = self.routes.back_to(to);
-        let Port { outbox, socket, .. } = &mut self.ports[port];
-        outbox.push(socket, &path, datagram);
-    }
-
-    fn answer(&mut self, datagram: &[u8]) {
-        if let Some((peer, bytes)) = self.stranger.filter(|(_, bytes)| datagram.len() <= *bytes) {
-            self.stranger = Some((peer, bytes - datagram.len()));
-            self.send(&peer, datagram);
-        }
-    }
-
-    fn broadcast(&mut self, datagram: &[u8]) {
-        for port in &self.ports {
-            if let Err(error) = net::udp::broadcast(&port.socket, datagram) {
-                tracing::warn!(listener = %port.listener.current().id, %error, "a broadcast cannot be sent");
-            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Removes retained messages and bans that have expired.
+//! Removes retained messages, bans and LwM2M registrations that have expired.
 
 use std::time::Duration;
 
@@ -12,5 +12,11 @@ pub async fn sweep(control: ControlHandle) {
         tokio::time::sleep(SWEEP_EVERY).await;
         while control.ask(RecordCommand::ExpireRetained).await.unwrap_or(false) {}
         control.tell(RecordCommand::ExpireBans);
+        let mut after = None;
+        while let Ok(last @ Some(_)) =
+            control.ask(|reply| RecordCommand::ExpireRegistrations { after, reply }).await
+        {
+            after = last;
+        }
     }
 }

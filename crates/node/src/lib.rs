@@ -18,6 +18,7 @@ pub mod pressure;
 pub mod ready;
 pub mod reclaim;
 mod reconfigure;
+pub mod registrations;
 pub mod replica;
 pub mod retained;
 pub mod service_manager;

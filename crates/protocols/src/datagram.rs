@@ -46,10 +46,22 @@ impl Peer {
     }
 }
 
+/// The PSK identity or the certificate behind [`Peer::credential`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proof {
+    /// The identity, or the common name of the certificate. Empty if there is none that is text.
+    pub name: String,
+    /// The whole credential, which only the driver reads.
+    pub bytes: Vec<u8>,
+}
+
 /// A gateway with all its devices.
 pub trait Machine {
     /// Handles one whole datagram.
     fn receive(&mut self, from: &Peer, datagram: &[u8], now: Now, fx: &mut dyn Effects);
+
+    /// Notes that a peer has completed a DTLS handshake.
+    fn note_handshake(&mut self, _peer: &Peer, _now: Now, _fx: &mut dyn Effects) {}
 
     /// Handles news from the broker.
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects);
@@ -68,6 +80,27 @@ pub trait Effects: Sessions {
     /// # Errors
     /// A text is invalid, the listener is full, or too many logins wait, in all or from this IP address.
     fn open(&mut self, session: SessionId, peer: &Peer, login: &Login<'_>) -> Result<(), Reason>;
+
+    /// The same for a stored client, whose credential is that of an earlier handshake.
+    ///
+    /// # Errors
+    /// Those of [`Effects::open`].
+    fn reopen(
+        &mut self,
+        session: SessionId,
+        peer: &Peer,
+        proof: Option<&Proof>,
+        login: &Login<'_>,
+    ) -> Result<(), Reason>;
+
+    /// Returns the credential of a peer, unless it has none or its association has ended.
+    fn proof(&mut self, peer: &Peer) -> Option<Proof>;
+
+    /// Returns the address to which a peer sends.
+    fn local_address(&self, peer: &Peer) -> SocketAddr;
+
+    /// Returns the [`Peer::via`] that comes closest to a local address of another run or node; `None` if no listener suits the peer.
+    fn via(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8>;
 
     /// Notes that a session goes on with another peer. This includes [`crate::session::Request::Moved`].
     fn follow(&mut self, session: SessionId, peer: &Peer);

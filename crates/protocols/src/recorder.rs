@@ -1,12 +1,14 @@
 //! The world of a machine in tests and fuzzers. It records the effects, and panics if one breaks the contract.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
 
 use config::Zone;
 use mqtt::packet::AckKind;
 use mqtt::{QoS, Reason};
 
-use crate::datagram::{DATAGRAM_BYTES_MAX, Effects, Peer};
+use crate::datagram::{DATAGRAM_BYTES_MAX, Effects, Peer, Proof};
 use crate::session::{Access, End, Login, Loss, Request, SessionId, Sessions};
 
 /// Records effects. The test plays the broker, and removes a session from `open` before it reports its end.
@@ -20,6 +22,8 @@ pub struct Recorder {
     pub refusal: Option<Reason>,
     /// No session has capacity.
     pub is_full: bool,
+    /// The PSK identity of each open association that has one.
+    pub identities: BTreeMap<NonZeroU32, String>,
     /// Calls to the broker.
     pub calls: Vec<(SessionId, Call)>,
     /// Datagrams to peers.
@@ -71,7 +75,7 @@ pub enum Call {
     },
     Ping,
     SetWill(Option<(String, Vec<u8>)>),
-    Moved(std::net::SocketAddr),
+    Moved(SocketAddr),
     Dropped {
         topic: String,
         loss: Loss,
@@ -163,6 +167,30 @@ impl Sessions for Recorder {
 impl Effects for Recorder {
     fn open(&mut self, session: SessionId, _: &Peer, login: &Login<'_>) -> Result<(), Reason> {
         self.log_in(session, login)
+    }
+
+    fn reopen(
+        &mut self,
+        session: SessionId,
+        peer: &Peer,
+        proof: Option<&Proof>,
+        login: &Login<'_>,
+    ) -> Result<(), Reason> {
+        assert_eq!(peer.credential.is_some(), proof.is_some(), "the login would lack its identity");
+        self.log_in(session, login)
+    }
+
+    fn proof(&mut self, peer: &Peer) -> Option<Proof> {
+        let name = self.identities.get(&peer.association?)?;
+        Some(Proof { name: name.clone(), bytes: name.clone().into() })
+    }
+
+    fn local_address(&self, _: &Peer) -> SocketAddr {
+        ([0, 0, 0, 0], 5683).into()
+    }
+
+    fn via(&mut self, _: &Peer, _: SocketAddr) -> Option<u8> {
+        Some(0)
     }
 
     fn follow(&mut self, session: SessionId, peer: &Peer) {

@@ -4,6 +4,7 @@ mod coap;
 mod features;
 mod lwm2m;
 pub mod lwm2m_api;
+mod lwm2m_restarts;
 mod plugins;
 mod sn;
 mod stomp;

@@ -14,7 +14,7 @@ use crate::reader::Reader;
 use crate::switches::Switches;
 use crate::table::{Row, rows};
 pub use kind::Kind;
-pub use options::{AutoObserve, Coap, Lwm2m, Sn, Stomp, UpdateCondition};
+pub use options::{AutoObserve, Coap, IdentityCheck, Lwm2m, Sn, Stomp, UpdateCondition};
 
 /// A gateway whose plugin is loaded.
 #[derive(Debug, Clone, PartialEq)]

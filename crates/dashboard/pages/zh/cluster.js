@@ -229,6 +229,14 @@ export const cluster = {
   "Less than a tenth of the disk with the node's data is free, and less than 5 GB.":
     "节点数据所在磁盘的可用空间不足十分之一，且少于 5 GB。",
   "Free some space: old logs, backups and traces first.": "请释放磁盘空间，优先清理旧日志、备份和追踪文件。",
+  "An LwM2M device has the name of another": "有 LwM2M 设备使用了其他设备的名称",
+  "Its endpoint name differs from the identity of its key or certificate, so one key can act for any device.":
+    "其端点名称与密钥或证书的身份不一致，因此一个密钥可以冒充任何设备。",
+  "Set lwm2m.check_identity to on, or to off if devices share a key.":
+    "将 lwm2m.check_identity 设为 on；若设备共用密钥，则设为 off。",
+  "LwM2M registrations are not stored": "LwM2M 注册未被存储",
+  "New devices work, but a restart of their node ends their registrations.": "新设备可正常工作，但其节点重启后注册即失效。",
+  "Raise lwm2m.max_stored_bytes, or check the disk.": "调高 lwm2m.max_stored_bytes，或检查磁盘。",
   "A node is evacuated": "节点已疏散",
   "It gives its clients to other nodes and takes no new ones, even after a restart.":
     "它把客户端交给其他节点，且不接受新客户端，重启后也是如此。",

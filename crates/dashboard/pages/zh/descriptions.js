@@ -566,8 +566,18 @@ export const descriptions = {
   "Updates that are published: those with a list of objects, or all.": "发布哪些更新：带对象列表的，或全部。",
   "Directory of OMA object definitions, which give resources their types. The objects 0 to 7 are built in.":
     "OMA 对象定义的目录，用于确定资源的类型。对象 0 到 7 已内置。",
-  "File of pre-shared keys for the listeners with `psk_ciphers`, one `IDENTITY:KEY` per line. The key is the text itself.":
-    "设有 `psk_ciphers` 的监听器所用的预共享密钥文件，每行一个 `IDENTITY:KEY`。密钥即文本本身。",
+  "File of pre-shared keys for the listeners with `psk_ciphers`, one `IDENTITY:KEY` per line. The key is its bytes as they are, and hexadecimal after a line `[hex]`.":
+    "设有 `psk_ciphers` 的监听器所用的预共享密钥文件，每行一个 `IDENTITY:KEY`。密钥即其原始字节；`[hex]` 行之后为十六进制。",
+  "Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a mismatch, and `warn` raises an alarm. `auto` is `warn` in a cluster that began with release 0.3 or earlier, and else `on`.":
+    "比较设备的端点名称与其 PSK 身份或证书 CN。不一致时，`on` 拒绝，`warn` 触发告警。在始于 0.3 或更早版本的集群中 `auto` 等同 `warn`，否则等同 `on`。",
+  "Memory on each node for the stored registrations of the whole cluster. Further registrations end with their gateway. 0 stores none.":
+    "每个节点用于存储整个集群注册信息的内存。超出的注册随其网关结束。0 表示不存储。",
+  "Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate. A PSK identity stands for both.":
+    "用户名取自客户端证书的通用名称（`cn`）或可分辨名称（`dn`）。PSK 身份同时代表两者。",
+  "Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate.":
+    "用户名取自客户端证书的通用名称（`cn`）或可分辨名称（`dn`）。",
+  "Takes the client id from the PSK identity or the certificate, not from `c=`. The values are those of `coap.dtls.peer_cert_as_username`.":
+    "客户端 ID 取自 PSK 身份或证书，而非 `c=`。取值同 `coap.dtls.peer_cert_as_username`。",
   "Separator between identity and key.": "身份与密钥之间的分隔符。",
   "Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.":
     "保留消息数上限；0 表示不限。达到上限后，新主题的消息不再保留。",

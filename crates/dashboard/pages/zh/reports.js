@@ -238,6 +238,12 @@ export const reports = {
   "The record store was damaged ({files}) by a power cut or a failing disk. Some {+kinds} may be missing; all records that could be read are there. {+rest}":
     "存储因断电或磁盘故障而损坏（{files}）。部分{+kinds}可能丢失；可读的记录都已保留。{+rest}",
   "{+text}. The damaged parts are in {path}": "{+text}。损坏的部分在 {path}",
+  "LwM2M registrations": "LwM2M 注册",
+  "LwM2M registrations, {+rest}": "LwM2M 注册、{+rest}",
+  "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind":
+    "已达到 lwm2m.max_stored_bytes 或磁盘写入滞后，LwM2M 注册未被存储",
+  "The LwM2M device {endpoint} has registered with the DTLS identity {+identity}. Set lwm2m.check_identity to on or off":
+    "LwM2M 设备 {endpoint} 以 DTLS 身份 {+identity} 注册。请将 lwm2m.check_identity 设为 on 或 off",
   "retained messages": "保留消息",
   "retained messages, {+rest}": "保留消息、{+rest}",
   "delayed messages": "延迟消息",

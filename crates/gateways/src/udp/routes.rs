@@ -39,6 +39,11 @@ impl Routes {
         Peer::plain(path.remote, via as u8)
     }
 
+    /// Returns whether datagrams have come to this local address.
+    pub fn has_local(&self, ip: IpAddr) -> bool {
+        self.0.iter().any(|route| route.local == Some(ip))
+    }
+
     /// Returns the port and the path that lead to a peer.
     pub fn back_to(&self, peer: &Peer) -> (usize, Path) {
         let Route { port, local, scope } = self.0[usize::from(peer.via)];

@@ -56,11 +56,11 @@ impl Secure {
         }
     }
 
-    /// Returns the next datagram for the machine, and handles the events before it.
-    pub fn next_text(&mut self, sessions: &mut dyn Sessions) -> Option<(Device, Vec<u8>)> {
+    /// Returns the next datagram for the machine, or a device without one after its handshake. Handles the events before it.
+    pub fn next_text(&mut self, sessions: &mut dyn Sessions) -> Option<(Device, Option<Vec<u8>>)> {
         loop {
             match self.server.next_event()? {
-                Event::Data(device, text) => return Some((device, text)),
+                Event::Data(device, text) => return Some((device, Some(text))),
                 Event::Moved(id, to) => {
                     self.users(id).for_each(|user| sessions.request(user, Request::Moved(to)))
                 }
@@ -69,6 +69,7 @@ impl Secure {
                     for kind in self.listener.current().weak_tls.due(weak, Clock::epoch().0) {
                         tracing::warn!(peer = %device.origin.remote, kind, "a client's TLS is out of date");
                     }
+                    return Some((device, None));
                 }
                 Event::Failed(peer, error) => {
                     self.node.shared.gateway_traffic.lock().tls_failures += 1;

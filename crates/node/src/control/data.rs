@@ -14,9 +14,10 @@ use platform::Clock;
 use platform::disk::Disk;
 
 use super::state_file::{self, STATE_FILE};
-use super::wire_ids::{ACCESS, RETAINED};
+use super::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
 use crate::atomic_file::write_atomically;
 use crate::delayed::Delayed;
+use crate::registrations::RegistrationStore;
 use crate::retained::RetainedStore;
 use crate::shard::Shared;
 
@@ -28,19 +29,26 @@ pub struct NodeData {
     retained_lock: Option<ArcRwLockWriteGuard<RawRwLock, RetainedStore>>,
     delayed: Arc<Delayed>,
     pub(super) access: AccessStore,
+    pub(super) registrations: RegistrationStore,
     pub(super) disk: Disk,
     /// The latest members' record, if the disk has refused it.
     unwritten_state: Option<Vec<u8>>,
 }
 
 impl NodeData {
-    pub(super) fn new(shared: &Shared, access: AccessStore, dir: PathBuf) -> NodeData {
+    pub(super) fn new(
+        shared: &Shared,
+        access: AccessStore,
+        registrations: RegistrationStore,
+        dir: PathBuf,
+    ) -> NodeData {
         NodeData {
             dir,
             retained: shared.retained.clone(),
             retained_lock: None,
             delayed: shared.delayed.clone(),
             access,
+            registrations,
             disk: shared.disk.clone(),
             unwritten_state: None,
         }
@@ -51,6 +59,7 @@ impl NodeData {
     pub(super) fn records(&mut self, map: MapId) -> Option<&mut dyn Records> {
         match map {
             ACCESS => Some(&mut self.access),
+            REGISTRATIONS => Some(&mut self.registrations),
             RETAINED => {
                 let lock = self.retained_lock.get_or_insert_with(|| RwLock::write_arc(&self.retained));
                 Some(&mut **lock)
@@ -96,6 +105,7 @@ impl NodeData {
         self.release_lock();
         self.retained.write().wipe();
         self.access.wipe();
+        self.registrations.wipe();
         // Like replicated sessions, delayed messages with copies follow a node that joins, and stay in the cluster that it leaves.
         if self.delayed.has_copies && matches!(why, cluster::Wipe::Join(_)) {
             return;

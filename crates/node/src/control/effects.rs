@@ -1,11 +1,9 @@
 //! Carries out the effects of the cluster machine: links, disk, and the shards' view of the other nodes.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use auth::AccessStore;
 use broker::holders::Holders;
 use broker::registry::Absence;
 use broker::routes::{Change, Destination, GroupCount, Interest};
@@ -86,8 +84,7 @@ impl NodeFx {
         shards: Vec<ShardHandle>,
         interest: DoubleBuffer<Interest, Change>,
         shared: &Shared,
-        access: AccessStore,
-        data_dir: PathBuf,
+        data: NodeData,
     ) -> NodeFx {
         let clock = shared.clock.clone();
         NodeFx {
@@ -96,7 +93,7 @@ impl NodeFx {
             dialer: Dialer { bus, local: Arc::new(RwLock::new(None)), clock: clock.clone() },
             clock,
             links: Links::default(),
-            data: NodeData::new(shared, access, data_dir),
+            data,
             interest: InterestWriter::new(interest),
             own: OwnEntries::default(),
             peers: Peers::new(shared.has_peers.clone()),

@@ -171,6 +171,10 @@ pub enum RecordCommand {
     /// Writes records about access, or removes those without a value, in the whole cluster. Answers `true` once they are on disk,
     /// and `false` at once if the disk takes nothing.
     WriteAccess { records: Vec<AccessRecord>, reply: Reply<bool> },
+    /// Writes or removes an LwM2M registration in the whole cluster. Answers like [`RecordCommand::WriteAccess`].
+    WriteRegistration { key: Vec<u8>, value: Option<Vec<u8>>, reply: Reply<bool> },
+    /// Removes some expired registrations after a key. Answers the key for the next step, if there is one.
+    ExpireRegistrations { after: Option<Vec<u8>>, reply: Reply<Option<Vec<u8>>> },
     /// All records about access as they are now.
     AccessSnapshot(Reply<Snapshot>),
     /// Writes retained messages in the whole cluster. Answers the topics of those that the retainer does not take, once the others

@@ -83,6 +83,7 @@ pub struct Parts {
     pub interest: platform::double_buffer::DoubleBuffer<broker::routes::Interest, broker::routes::Change>,
     pub shared: Arc<Shared>,
     pub access: AccessStore,
+    pub registrations: crate::registrations::RegistrationStore,
     pub alarms: Alarms,
     /// The stamps of the records on disk.
     pub loaded: Vec<cluster::Stamp>,
@@ -138,8 +139,8 @@ impl Control {
         let setup = parts.setup;
         let (name, discovers) = (setup.name.clone(), setup.discovers);
         let member_alarms = MemberAlarms::new(&setup, now.at);
-        let mut fx =
-            NodeFx::new(parts.bus, parts.shards, parts.interest, &parts.shared, parts.access, parts.data_dir);
+        let data = data::NodeData::new(&parts.shared, parts.access, parts.registrations, parts.data_dir);
+        let mut fx = NodeFx::new(parts.bus, parts.shards, parts.interest, &parts.shared, data);
         let mut node =
             Node::new(setup, now, &mut fx).map_err(|error| format!("{name} cannot start: {error}"))?;
         for stamp in &loaded {

@@ -5,8 +5,8 @@ use mqtt::Message;
 
 use super::Control;
 use super::message::RecordCommand;
-use super::wire_ids::{ACCESS, RETAINED};
-use crate::shard::message::answer;
+use super::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
+use crate::shard::message::{Reply, answer};
 
 /// Most retained messages that one command deletes because they have expired.
 const EXPIRE_MAX: usize = 10_000;
@@ -24,11 +24,21 @@ impl Control {
                 for (key, value) in records {
                     self.node.write(ACCESS, &key, value.as_deref(), now, &mut self.fx);
                 }
-                if self.fx.data.disk.is_stuck() {
-                    answer(reply, false);
-                } else {
-                    self.fx.data.disk.when_written(Box::new(move || answer(reply, true)));
+                self.answer_when_written(reply);
+            }
+            RecordCommand::WriteRegistration { key, value, reply } => {
+                let now = self.fx.clock.cluster_now();
+                self.node.write(REGISTRATIONS, &key, value.as_deref(), now, &mut self.fx);
+                self.answer_when_written(reply);
+            }
+            RecordCommand::ExpireRegistrations { after, reply } => {
+                let (expired, last) =
+                    self.fx.data.registrations.expired(after.as_deref(), self.common_time().0);
+                for key in expired {
+                    let stamp = self.fx.data.registrations.remove_yielding(&key, self.fx.clock.stamp().node);
+                    self.node.written(REGISTRATIONS, &key, stamp, &mut self.fx);
                 }
+                answer(reply, last);
             }
             RecordCommand::AccessSnapshot(reply) => answer(reply, self.fx.data.access.snapshot()),
             RecordCommand::WriteRetained { messages, reply } => {
@@ -44,6 +54,14 @@ impl Control {
                 }
                 answer(reply, is_new);
             }
+        }
+    }
+
+    fn answer_when_written(&self, reply: Reply<bool>) {
+        if self.fx.data.disk.is_stuck() {
+            answer(reply, false);
+        } else {
+            self.fx.data.disk.when_written(Box::new(move || answer(reply, true)));
         }
     }
 

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::Control;
 use super::message::{ControlCommand, ControlHandle};
-use super::wire_ids::{ACCESS, TABLES};
+use super::wire_ids::{ACCESS, REGISTRATIONS, TABLES};
 use crate::events::NodeEvent;
 use crate::replica::{self, ReplicaMessage};
 use crate::shard::message::ShardCommand;
@@ -79,8 +79,10 @@ impl Control {
             self.discovery.start_round();
         }
         if was_closed && !is_closed && self.node.members().nth(1).is_none() {
+            self.fx.data.registrations.go_on_alone();
             self.fx.watchers.notify(NodeEvent::LeftCluster);
         }
+        self.fx.data.registrations.set_awaited(self.node.awaits_map(REGISTRATIONS));
     }
 
     pub(super) fn rules_arrived_at(&self) -> Option<Now> {

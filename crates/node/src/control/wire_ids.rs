@@ -24,6 +24,8 @@ pub const PERSISTENT: &[u8] = &[1];
 pub const RETAINED: MapId = MapId(1);
 /// Bans, users and ACL rules: see [`auth`].
 pub const ACCESS: MapId = MapId(2);
+/// LwM2M registrations: see [`crate::registrations`]. Releases before 0.4 ignore this map.
+pub const REGISTRATIONS: MapId = MapId(3);
 
 /// Capability: the node takes part in replicated sessions.
 pub const CAN_REPLICATE: u64 = 1;

@@ -75,6 +75,8 @@ pub struct Shared {
     pub has_current_log: AtomicBool,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
+    /// LwM2M registrations of the cluster.
+    pub registrations: Arc<RwLock<crate::registrations::Registrations>>,
     /// The disk thread. Publishers wait if its queue is long.
     pub disk: Disk,
     /// Shortage of memory on the node.

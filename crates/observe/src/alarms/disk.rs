@@ -103,6 +103,7 @@ fn describe(damage: &Damage) -> String {
 /// Names the kinds of records in these spaces, or in all spaces (`None`).
 fn kinds(spaces: Option<&[String]>) -> String {
     let kinds = [
+        ("registrations", "LwM2M registrations"),
         ("retained", "retained messages"),
         ("delayed", "delayed messages"),
         ("sessions", "messages and subscriptions of sessions"),

@@ -21,6 +21,7 @@ pub const BAD_OPTION: u8 = code(4, 2);
 pub const FORBIDDEN: u8 = code(4, 3);
 pub const NOT_FOUND: u8 = code(4, 4);
 pub const METHOD_NOT_ALLOWED: u8 = code(4, 5);
+pub const NOT_ACCEPTABLE: u8 = code(4, 6);
 pub const INCOMPLETE: u8 = code(4, 8);
 pub const PRECONDITION_FAILED: u8 = code(4, 12);
 pub const TOO_LARGE: u8 = code(4, 13);

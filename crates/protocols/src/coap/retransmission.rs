@@ -6,6 +6,8 @@ use crate::seed::Random;
 
 /// The longest time from the first copy of a message to the last.
 pub const TRANSMIT_SPAN_MS: u64 = 45_000;
+/// The longest time from the first copy of a message until its sender gives up.
+pub const TRANSMIT_WAIT_MS: u64 = 93_000;
 /// The time for which a message id stays in use.
 pub const EXCHANGE_LIFETIME_MS: u64 = 247_000;
 const REPEATS_MAX: u8 = 4;

@@ -10,7 +10,7 @@ use super::queue::Queue;
 use super::receipts::{Receipts, Reply};
 use super::registration::{LINKS_BYTES_MAX, Refused, Registration};
 use super::topics::Topic;
-use super::turn::{Phase, Turn};
+use super::turn::{Contact, Phase, Turn};
 use super::uplink;
 use crate::coap::block::Assembly;
 use crate::coap::code;
@@ -25,7 +25,7 @@ pub struct Activity {
     pub receipts: Receipts,
     /// The latest login with the same name. It inherits the queue if it takes over.
     pub successor: Option<SessionId>,
-    inflight: Inflight,
+    pub inflight: Inflight,
     upload: Option<Box<Upload>>,
 }
 
@@ -54,7 +54,9 @@ impl Activity {
         reply: Reply,
         turn: &mut Turn,
     ) {
-        if !self.receipts.has_capacity(turn) {
+        if !self.receipts.has_capacity(turn)
+            || (operation != Operation::Send && turn.shared.storage.is_busy())
+        {
             // The next copy of a confirmable request may find capacity.
             if request.header.kind == Kind::NonConfirmable {
                 reply.send(code::UNAVAILABLE, turn);
@@ -102,18 +104,22 @@ impl Activity {
 
     pub fn expire(&mut self, turn: &mut Turn) {
         if turn.endpoint.expires_at <= turn.now {
+            turn.shared.storage.note_expiry(turn.session, &turn.endpoint.name);
             turn.endpoint.phase = Phase::Ended(End::TimedOut);
             return;
         }
         self.upload.take_if(|upload| upload.until <= turn.now);
         self.receipts.expire(turn);
         if self.inflight.expire(turn) {
+            // Somebody else may have the address by now.
+            turn.endpoint.contact = turn.endpoint.contact.min(Contact::Heard);
             self.queue.pause(turn);
         }
     }
 
     /// Ends a turn: sends the commands that are due, and returns the time for [`Activity::expire`].
     pub fn advance(&mut self, turn: &mut Turn) -> Now {
+        self.inflight.resume(turn);
         let next_command = self.queue.dispatch(&mut self.inflight, turn);
         let times = [
             next_command,
@@ -148,6 +154,7 @@ impl Activity {
         if code::is_success(code) {
             self.queue.wake(turn);
         } else if turn.endpoint.phase == Phase::Admitted {
+            turn.shared.storage.note_removal();
             turn.endpoint.phase = Phase::Ended(End::ProtocolError);
         }
     }
@@ -181,6 +188,7 @@ impl Activity {
                 )
             }
             Operation::Deregister => {
+                turn.shared.storage.note_removal();
                 reply.send(code::DELETED, turn);
                 turn.endpoint.phase = Phase::Ended(End::Normal);
                 return Ok(());
@@ -201,7 +209,10 @@ impl Activity {
         if !turn.shared.registrations.has_capacity(&registration) {
             return Err((code::UNAVAILABLE, "the gateway holds too many long object lists"));
         }
-        turn.endpoint.expires_at = turn.now.plus(u64::from(registration.lifetime) * 1000);
+        turn.endpoint.expires_at = turn.now.plus(registration.patience_ms());
+        if operation == Operation::Update {
+            turn.shared.storage.note_change();
+        }
         turn.shared.registrations.replace(&mut turn.endpoint.registration, registration);
         if let Some((topic, json)) = report {
             self.receipts.publish(topic, json, reply, turn);

@@ -120,6 +120,11 @@ impl Command {
         Command::parse(json!({"msgType": "observe", "data": {"path": path}}).to_string().as_bytes())
     }
 
+    /// The JSON from which [`Command::parse`] makes this command again.
+    pub fn json(&self) -> String {
+        ["{", &self.own_fields, r#""msgType":""#, self.kind.name, r#"","data":"#, &self.data, "}"].concat()
+    }
+
     /// The `msgType`.
     pub fn msg_type(&self) -> &'static str {
         self.kind.name

@@ -1,12 +1,15 @@
 //! The devices of the gateway by session, endpoint name and address. The indexes hold only numbers, which keeps an idle device small.
 
+use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 
 use hashbrown::HashTable;
 use slab::Slab;
 
 use super::activity::Activity;
+use super::store::tag_of;
 use super::turn::Endpoint;
+use crate::coap::message::Token;
 use crate::datagram::Peer;
 use crate::seed::Seed;
 use crate::session::SessionId;
@@ -14,7 +17,9 @@ use crate::session::SessionId;
 /// A device enters the indexes after its login.
 pub struct Devices {
     slots: Slab<Device>,
+    /// By the tag of the name, so that a token finds its device too.
     by_name: HashTable<SessionId>,
+    logging_in: BTreeSet<(u32, SessionId)>,
     by_address: HashTable<SessionId>,
     seed: Seed,
 }
@@ -28,17 +33,28 @@ const _: () = assert!(size_of::<Device>() <= 152, "each idle device takes this s
 
 impl Devices {
     pub fn new(seed: Seed) -> Devices {
-        Devices { slots: Slab::new(), by_name: HashTable::new(), by_address: HashTable::new(), seed }
+        Devices {
+            slots: Slab::new(),
+            by_name: HashTable::new(),
+            logging_in: BTreeSet::new(),
+            by_address: HashTable::new(),
+            seed,
+        }
     }
 
     pub fn insert(&mut self, endpoint: Endpoint) -> SessionId {
-        SessionId(self.slots.insert(Device { endpoint, activity: None }) as u32)
+        let tag = tag_of(&endpoint.name);
+        let session = SessionId(self.slots.insert(Device { endpoint, activity: None }) as u32);
+        self.logging_in.insert((tag, session));
+        session
     }
 
     /// Removes a device that owns no address.
     pub fn remove(&mut self, session: SessionId) {
         let Device { endpoint, .. } = self.slots.remove(session.0 as usize);
-        unlist(&mut self.by_name, self.seed.hash_one(&endpoint.name), session);
+        let tag = tag_of(&endpoint.name);
+        self.logging_in.remove(&(tag, session));
+        unlist(&mut self.by_name, self.seed.hash_one(tag), session);
         if self.slots.is_empty() {
             *self = Devices::new(self.seed);
         }
@@ -59,8 +75,27 @@ impl Devices {
 
     pub fn named(&self, name: &str) -> Option<SessionId> {
         self.by_name
-            .find(self.seed.hash_one(name), |it| *self.slots[it.0 as usize].endpoint.name == *name)
+            .find(self.seed.hash_one(tag_of(name)), |it| *self.slots[it.0 as usize].endpoint.name == *name)
             .copied()
+    }
+
+    /// Returns a device that waits for its login under this name.
+    pub fn logging_in(&self, name: &str) -> Option<SessionId> {
+        let tag = tag_of(name);
+        let all = self.logging_in.range((tag, SessionId(0))..=(tag, SessionId(u32::MAX)));
+        all.map(|(_, it)| *it).find(|it| *self.slots[it.0 as usize].endpoint.name == *name)
+    }
+
+    /// Returns the device that a peer may speak for with a token of this tag. Two names may have the same tag.
+    pub fn tagged(&self, tag: u32, token: Token, from: &Peer) -> Option<SessionId> {
+        let device = |it: &SessionId| &self.slots[it.0 as usize];
+        let knows =
+            |it: &SessionId| device(it).activity.as_ref().is_some_and(|it| it.inflight.has_token(token));
+        let is_fit = |it: &SessionId| {
+            device(it).endpoint.peer.may_move_to(from) && tag_of(&device(it).endpoint.name) == tag
+        };
+        let all = self.by_name.iter_hash(self.seed.hash_one(tag)).copied().filter(is_fit);
+        all.reduce(|first, other| if knows(&first) { first } else { other })
     }
 
     pub fn at(&self, peer: &Peer) -> Option<SessionId> {
@@ -71,7 +106,9 @@ impl Devices {
 
     /// Lists a device under its name, which no other one may have.
     pub fn claim_name(&mut self, session: SessionId) {
-        let hash = |it: &SessionId| self.seed.hash_one(&self.slots[it.0 as usize].endpoint.name);
+        let tag = |it: &SessionId| tag_of(&self.slots[it.0 as usize].endpoint.name);
+        self.logging_in.remove(&(tag(&session), session));
+        let hash = |it: &SessionId| self.seed.hash_one(tag(it));
         self.by_name.insert_unique(hash(&session), session, hash);
     }
 

@@ -6,11 +6,12 @@ use mqtt::Now;
 
 use super::order::{Failure, Order};
 use super::path::segments;
-use super::turn::Turn;
+use super::turn::{Contact, Turn};
 use super::uplink::{self, Response, Uplink};
+use crate::allowance::HEADER_BYTES;
 use crate::coap::block::{Assembly, Block};
 use crate::coap::code;
-use crate::coap::message::{CoapOption, Header, Kind, Message, Token};
+use crate::coap::message::{self, CoapOption, Header, Kind, Message, Token};
 use crate::coap::retransmission::{EXCHANGE_LIFETIME_MS, Retransmission, Step};
 
 /// The largest payload for a device without block-wise transfer. The rest of the datagram is left for the options.
@@ -23,6 +24,8 @@ const FRAME_BYTES_MAX: usize = 1_400;
 const SPARE_ROUNDS: u8 = 2;
 /// A transfer starts anew if the value changes meanwhile, or if the device wants other blocks.
 const RESTARTS_MAX: u8 = 3;
+/// After an empty ACK the next command waits so long for the answer. RFC 7252 §4.7 would let it go at once.
+const PATIENCE_MS: u64 = 30_000;
 
 /// A request in flight.
 pub struct Exchange {
@@ -33,11 +36,26 @@ pub struct Exchange {
     wait: Wait,
     transfer: Transfer,
     restarts: u8,
+    /// The Accept option: that of the command, or the format of a first block that later ones have lacked.
+    accept: Option<u16>,
+    /// The bytes that the copies have taken from the allowance of an address that has not answered.
+    allowance_bytes: usize,
+    /// The id of the empty CON that goes in place of a copy while the allowance is used up.
+    pub ping_id: Option<u16>,
 }
 
 enum Wait {
-    Ack { copies: Retransmission, spare_rounds: u8 },
-    Answer { until: Now },
+    /// Another request of the device has to end first.
+    Turn,
+    Ack {
+        copies: Retransmission,
+        spare_rounds: u8,
+    },
+    /// Other requests wait until `patience`, which is `None` after that time.
+    Answer {
+        until: Now,
+        patience: Option<Now>,
+    },
 }
 
 enum Transfer {
@@ -56,11 +74,27 @@ struct Download {
     observe: Option<u32>,
 }
 
+impl Download {
+    /// Some devices name the format only in the first block.
+    fn differs_in_format(&self, block: &Message) -> bool {
+        block.format().zip(self.format).is_some_and(|(new, old)| new != old)
+    }
+}
+
 impl Exchange {
     /// An exchange that has sent nothing. In this state it can take a notification as its answer.
-    pub fn new(order: Arc<Order>, token: Token, now: Now) -> Exchange {
-        let wait = Wait::Answer { until: now };
-        Exchange { order, token, is_notified: false, wait, transfer: Transfer::Whole, restarts: 0 }
+    pub fn new(order: Arc<Order>, token: Token) -> Exchange {
+        Exchange {
+            accept: order.request.accept,
+            order,
+            token,
+            is_notified: false,
+            wait: Wait::Turn,
+            transfer: Transfer::Whole,
+            restarts: 0,
+            allowance_bytes: 0,
+            ping_id: None,
+        }
     }
 
     /// Sends the request, or its first block.
@@ -87,7 +121,7 @@ impl Exchange {
         let message = (request.query.iter())
             .fold(message, |it, word| it.with(CoapOption::UriQuery, word.as_bytes()))
             .with_number(CoapOption::ContentFormat, request.format.map(u32::from))
-            .with_number(CoapOption::Accept, request.accept.map(u32::from))
+            .with_number(CoapOption::Accept, self.accept.map(u32::from))
             .with_number(CoapOption::Observe, request.observe.filter(|_| !self.is_downloading()));
         let (message, is_first) = match &self.transfer {
             Transfer::Whole => (message.with_payload(&request.payload), true),
@@ -110,8 +144,59 @@ impl Exchange {
             }
         };
         let copies = Retransmission::new(message.encode(), turn.now, &mut turn.shared.random);
-        turn.send(copies.datagram());
         self.wait = Wait::Ack { copies, spare_rounds: if is_first { 0 } else { SPARE_ROUNDS } };
+        self.send_copy(turn);
+    }
+
+    /// A registration may have a forged address, so that gets only its allowance until it has answered (RFC 7252 §11.3).
+    fn send_copy(&mut self, turn: &mut Turn) {
+        let Wait::Ack { copies, .. } = &self.wait else { return };
+        let (peer, bytes) = (turn.endpoint.peer, HEADER_BYTES + copies.datagram().len());
+        if peer.association.is_none() && turn.endpoint.contact < Contact::Answered {
+            if !turn.shared.allowance.spend(peer.ip, bytes, turn.now) {
+                let id = *self.ping_id.get_or_insert_with(|| turn.new_message_id());
+                return turn.send(&message::ping(id));
+            }
+            self.allowance_bytes += bytes;
+        }
+        turn.send(copies.datagram());
+    }
+
+    /// Returns the allowance of the copies, as the device has answered.
+    pub fn refund(&mut self, turn: &mut Turn) {
+        if let bytes @ 1.. = std::mem::take(&mut self.allowance_bytes) {
+            turn.shared.allowance.refund(turn.endpoint.peer.ip, bytes);
+        }
+    }
+
+    /// Handles the answer to a ping. The request keeps its message id, as the device may have an earlier copy.
+    pub fn receive_pong(&mut self, turn: &mut Turn) {
+        self.ping_id = None;
+        if let Wait::Ack { copies, .. } = &mut self.wait {
+            *copies = Retransmission::new(copies.datagram().into(), turn.now, &mut turn.shared.random);
+        }
+        self.send_copy(turn);
+    }
+
+    /// Lets the next datagram wait until [`Exchange::send`].
+    pub fn await_turn(&mut self) {
+        self.wait = Wait::Turn;
+    }
+
+    pub fn awaits_turn(&self) -> bool {
+        matches!(self.wait, Wait::Turn)
+    }
+
+    /// Returns whether the device is working on this request, so that it must get no other.
+    pub fn is_outstanding(&self) -> bool {
+        matches!(self.wait, Wait::Ack { .. } | Wait::Answer { patience: Some(_), .. })
+    }
+
+    /// Returns true if the request may be sent again after a refusal, and counts that.
+    pub fn may_repeat(&mut self) -> bool {
+        let is_at_start = !matches!(self.transfer, Transfer::Request(block) if block.number > 0);
+        self.restarts = self.restarts.saturating_add(1);
+        is_at_start && !self.is_downloading() && self.restarts <= RESTARTS_MAX
     }
 
     /// The message id that awaits its ACK.
@@ -119,7 +204,7 @@ impl Exchange {
         if let Wait::Ack { copies, .. } = &self.wait { Some(copies.id()) } else { None }
     }
 
-    pub fn is_uploading(&self) -> bool {
+    fn is_uploading(&self) -> bool {
         matches!(self.transfer, Transfer::Request(_))
     }
 
@@ -129,8 +214,12 @@ impl Exchange {
 
     /// Handles an empty ACK. Returns true if the device has thereby confirmed the whole command.
     pub fn acknowledge(&mut self, now: Now) -> bool {
-        self.wait = Wait::Answer { until: now.plus(EXCHANGE_LIFETIME_MS) };
-        !self.is_downloading() && self.unfinished_block().is_none()
+        let (is_whole, until) =
+            (!self.is_downloading() && self.unfinished_block().is_none(), now.plus(EXCHANGE_LIFETIME_MS));
+        // No other request may come between two blocks.
+        let patience = if matches!(self.transfer, Transfer::Whole) { now.plus(PATIENCE_MS) } else { until };
+        self.wait = Wait::Answer { until, patience: Some(patience) };
+        is_whole
     }
 
     /// Returns whether a separate response belongs to an earlier block. A device may answer each copy of a request.
@@ -150,6 +239,9 @@ impl Exchange {
             self.transfer = transfer;
             return None;
         }
+        if self.restart_in_one_format(message) {
+            return None;
+        }
         let (code, observe) = (message.header.code, message.number(CoapOption::Observe));
         let response = Response { code, format: message.format(), observe, payload: message.payload() };
         let is_part = message.block(CoapOption::Block2).is_some_and(|block| block.more || block.number > 0);
@@ -167,6 +259,23 @@ impl Exchange {
         outcome.unwrap_or_else(|code| Some(self.uplink(&Response { code, ..response }, turn)))
     }
 
+    /// Starts the answer anew with Accept if a later block may have another format than the first, and returns true then.
+    ///
+    /// Accept is not simply added to the later requests, because many devices demand the same options in all of them.
+    fn restart_in_one_format(&mut self, response: &Message) -> bool {
+        let Transfer::Answer(download) = &self.transfer else { return false };
+        // In a shorter format the block may be beyond the end.
+        let may_differ = matches!(response.header.code, code::BAD_OPTION | code::BAD_REQUEST)
+            || (code::is_success(response.header.code) && download.differs_in_format(response));
+        let restarts =
+            may_differ && download.wanted.number > 0 && self.accept.is_none() && download.format.is_some();
+        if restarts {
+            self.accept = download.format;
+            self.restart_download();
+        }
+        restarts
+    }
+
     /// Discards the blocks of the answer so far, because they may belong to an older value.
     pub fn restart_download(&mut self) {
         if let Transfer::Answer(download) = &mut self.transfer {
@@ -177,7 +286,14 @@ impl Exchange {
 
     /// Repeats the request if that is due. Returns true if the exchange has timed out.
     pub fn expire(&mut self, turn: &mut Turn) -> bool {
-        let Wait::Ack { copies, spare_rounds } = &mut self.wait else { return self.wake_at() <= turn.now };
+        let (copies, spare_rounds) = match &mut self.wait {
+            Wait::Turn => return false,
+            Wait::Ack { copies, spare_rounds } => (copies, spare_rounds),
+            Wait::Answer { until, patience } => {
+                patience.take_if(|at| *at <= turn.now);
+                return *until <= turn.now;
+            }
+        };
         match copies.poll(turn.now) {
             Step::Wait => return false,
             Step::Send => {}
@@ -187,7 +303,7 @@ impl Exchange {
                 *copies = Retransmission::new(copies.datagram().into(), turn.now, &mut turn.shared.random);
             }
         }
-        turn.send(copies.datagram());
+        self.send_copy(turn);
         false
     }
 
@@ -200,10 +316,11 @@ impl Exchange {
         }
     }
 
-    pub fn wake_at(&self) -> Now {
+    pub fn wake_at(&self) -> Option<Now> {
         match &self.wait {
-            Wait::Ack { copies, .. } => copies.due(),
-            Wait::Answer { until } => *until,
+            Wait::Turn => None,
+            Wait::Ack { copies, .. } => Some(copies.due()),
+            Wait::Answer { until, patience } => patience.or(Some(*until)),
         }
     }
 
@@ -271,7 +388,9 @@ impl Exchange {
         }
         if block.number == 0 {
             (download.tag, download.format) = (tag, format);
-        } else if tag.zip(download.tag).is_some_and(|(new, old)| new != old) {
+        } else if tag.zip(download.tag).is_some_and(|(new, old)| new != old)
+            || download.differs_in_format(message)
+        {
             self.restart_download();
             return if self.restarts <= RESTARTS_MAX { Ok(None) } else { Err(code::INCOMPLETE) };
         }

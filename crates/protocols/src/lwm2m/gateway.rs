@@ -3,10 +3,12 @@
 //! A registration logs in, subscribes to its commands, publishes its uplink and gets 2.01. Each step waits for the one before. The
 //! first block starts the login, so the gateway joins no blocks for a stranger.
 
+mod restoration;
+
 use std::sync::Arc;
 
 use config::gateways::Lwm2m;
-use mqtt::packet::{AckKind, SubscriptionOptions};
+use mqtt::packet::{AckKind, RetainHandling, SubscriptionOptions};
 use mqtt::{Now, QoS, Reason};
 
 use super::activity::{Activity, Operation};
@@ -17,8 +19,10 @@ use super::path::segments;
 use super::receipts::{PENDING, Reply};
 use super::registration::{Refused, Registration, endpoint_name};
 use super::report::Channel;
+use super::store::Store;
 use super::topics::Topic;
-use super::turn::{Endpoint, Phase, Shared, Turn, session_of};
+use super::turn::{Contact, Endpoint, Phase, Shared, Turn, tag_in};
+use super::{identity, saving};
 use crate::coap::code;
 use crate::coap::duplicates::Key;
 use crate::coap::message::{self, CoapOption, Kind, Message, Refusal};
@@ -27,6 +31,7 @@ use crate::datagram::{Effects, Machine, Peer};
 use crate::seed::Seed;
 use crate::session::{End, Event, Login, Request, SessionId};
 use crate::timers::Timers;
+use restoration::Restorations;
 
 const TIMERS_PER_CALL: usize = 256;
 
@@ -34,6 +39,7 @@ const TIMERS_PER_CALL: usize = 256;
 pub struct Gateway {
     devices: Devices,
     logins: Logins,
+    restorations: Restorations,
     timers: Timers,
     shared: Shared,
 }
@@ -58,11 +64,19 @@ impl Machine for Gateway {
         }
     }
 
+    fn note_handshake(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
+        self.await_first_message(peer, now, fx);
+    }
+
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
         let ack = |kind, packet_id| Request::Ack { kind, packet_id };
         match event {
             Event::Connected { .. } => self.turn(session, now, fx, |_, turn| {
-                let (packet_id, options) = (turn.new_packet_id(), SubscriptionOptions::default());
+                let (packet_id, mut options) = (turn.new_packet_id(), SubscriptionOptions::default());
+                if turn.endpoint.contact == Contact::Restored {
+                    // The device has run the retained commands when it registered.
+                    options.retain_handling = RetainHandling::Never;
+                }
                 let filter =
                     turn.shared.topics.fill(Topic::Command, &turn.endpoint.name, turn.endpoint.first_ip);
                 turn.fx.request(
@@ -70,6 +84,9 @@ impl Machine for Gateway {
                     Request::Subscribe { packet_id, filter, options, subscription_id: None },
                 );
             }),
+            Event::Subscribed { outcome: Ok(_), .. } if self.restorations.contains(session) => {
+                self.admit_restored(session, now, fx)
+            }
             Event::Subscribed { outcome: Ok(_), .. } => self.admit(session, now, fx),
             Event::Subscribed { outcome: Err(reason), .. } => {
                 self.end(
@@ -98,7 +115,7 @@ impl Machine for Gateway {
                 if let Some(heir) = self.activity(session).and_then(|activity| activity.successor) {
                     self.hand_over(session, heir, now, fx);
                 }
-                self.end(session, refusal(reason), now, fx);
+                self.end_with(session, refusal(reason), now, fx, |turn| note_end(reason, turn));
             }
             Event::Unsubscribed { .. } | Event::Pong | Event::Capacity => {}
         }
@@ -106,6 +123,7 @@ impl Machine for Gateway {
 
     fn expire(&mut self, now: Now, fx: &mut dyn Effects) {
         self.shared.duplicates.expire(now);
+        self.advance_storage(now, fx);
         for _ in 0..TIMERS_PER_CALL {
             let Some(session) = self.timers.pop(now).map(SessionId) else { return };
             if self.devices.endpoint(session).is_some_and(|it| it.phase == Phase::LoggingIn) {
@@ -117,7 +135,11 @@ impl Machine for Gateway {
     }
 
     fn wake_at(&self) -> Option<Now> {
-        self.timers.wake_at().into_iter().chain(self.shared.duplicates.wake_at()).min()
+        let Shared { duplicates, storage, .. } = &self.shared;
+        [self.timers.wake_at(), duplicates.wake_at(), storage.wake_at(), self.restorations.wake_at()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
@@ -125,7 +147,19 @@ impl Gateway {
     /// A gateway without devices.
     pub fn new(settings: Arc<Lwm2m>, objects: Arc<Objects>, seed: Seed, _: Now) -> Gateway {
         let shared = Shared::new(settings, objects, seed);
-        Gateway { devices: Devices::new(seed), logins: Logins::default(), timers: Timers::default(), shared }
+        Gateway {
+            devices: Devices::new(seed),
+            logins: Logins::default(),
+            restorations: Restorations::default(),
+            timers: Timers::default(),
+            shared,
+        }
+    }
+
+    /// Keeps the registrations in a store.
+    pub fn with_store(mut self, store: Box<dyn Store>) -> Gateway {
+        self.shared.storage.store = Some(store);
+        self
     }
 
     /// The registered devices with their positions, from the position `first` on.
@@ -151,6 +185,12 @@ impl Gateway {
         &self.shared.objects
     }
 
+    /// Goes on with restorations, and sends the datagrams whose writes have ended.
+    pub(super) fn advance_storage(&mut self, now: Now, fx: &mut dyn Effects) {
+        self.advance_restorations(now, fx);
+        self.shared.storage.poll(now, fx);
+    }
+
     fn receive_request(
         &mut self,
         from: &Peer,
@@ -159,13 +199,24 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) {
-        let (route, name) = (self.route(from, request), endpoint_name(request));
-        let mut key = if path(request).first() == Some(&"rd") {
+        let (path, mut sender) = (path(request), self.devices.at(from));
+        if sender.is_none() {
+            let name = match (request.header.code, &*path) {
+                (code::POST | code::DELETE, ["rd", name]) => Some((*name).to_owned()),
+                (code::POST, ["dp"]) => self.name_of(from, fx),
+                _ => None,
+            };
+            if name.as_ref().is_some_and(|name| self.restore_for(name, from, datagram, now, fx)) {
+                return;
+            }
+            sender = name.filter(|_| path == ["dp"]).and_then(|name| self.unlisted_sender(&name, from));
+        }
+        let (route, name) = (self.route(from, sender, request), endpoint_name(request));
+        let mut key = if path.first() == Some(&"rd") {
             self.registration_key(from, datagram)
         } else {
             // A Send names no device, and two devices behind one NAT may send the same bytes.
-            let sender = self.devices.at(from).and_then(|it| self.devices.endpoint(it));
-            let sender = sender.map_or("", |it| &it.name);
+            let sender = sender.and_then(|it| self.devices.endpoint(it)).map_or("", |it| &it.name);
             self.shared.duplicates.key(from, &[datagram, b"\0", sender.as_bytes()].concat())
         };
         if let Route::Device(session, _) = route {
@@ -201,8 +252,11 @@ impl Gateway {
     }
 
     /// The codes for requests that LwM2M does not define are those of 4.4.
-    fn route(&self, from: &Peer, request: &Message) -> Route {
-        let sender = self.devices.at(from);
+    fn route(&self, from: &Peer, sender: Option<SessionId>, request: &Message) -> Route {
+        // A registration as the first message over a new association begins a new session.
+        let has_spoken = sender
+            .and_then(|it| self.devices.endpoint(it))
+            .is_some_and(|it| it.contact != Contact::Handshake);
         let is_registered = |session: &SessionId| {
             self.devices.endpoint(*session).is_some_and(|it| it.phase == Phase::Registered)
         };
@@ -217,9 +271,7 @@ impl Gateway {
             (code::POST, ["rd"]) => {
                 let continues = request.block(CoapOption::Block1).is_some_and(|block| block.number > 0);
                 match own(endpoint_name(request)) {
-                    Some(session) if continues || sender.is_some() => {
-                        Route::Device(session, Operation::Register)
-                    }
+                    Some(session) if continues || has_spoken => Route::Device(session, Operation::Register),
                     _ if continues => Route::Answer(code::INCOMPLETE),
                     _ => Route::Login,
                 }
@@ -250,7 +302,18 @@ impl Gateway {
         fx: &mut dyn Effects,
     ) {
         let header = message.header;
-        let session = session_of(header.token).or_else(|| self.devices.at(from));
+        let session = match tag_in(header.token) {
+            Some(tag) => self.devices.tagged(tag, header.token, from),
+            None => self.devices.at(from).or_else(|| self.unlisted_sender(&self.name_of(from, fx)?, from)),
+        };
+        if session.is_none()
+            && matches!(header.kind, Kind::Confirmable | Kind::NonConfirmable)
+            && self
+                .observer(header.token)
+                .is_some_and(|name| self.restore_for(&name, from, datagram, now, fx))
+        {
+            return;
+        }
         let messages =
             session.and_then(|session| self.movable(session, from)).map(|endpoint| endpoint.messages);
         let key = self.shared.duplicates.key(from, datagram).after(messages.unwrap_or(0));
@@ -289,6 +352,9 @@ impl Gateway {
         if !self.shared.topics.admit(name, from.ip, fx.zone()) {
             return Err((code::BAD_REQUEST, "ep is missing, or is not valid as one topic level"));
         }
+        identity::check(name, from, fx.proof(from).as_ref(), &mut self.shared, now)?;
+        let current = self.devices.named(name).and_then(|it| self.devices.endpoint(it)).map(|it| it.peer);
+        identity::check_unproved(name, from, current, &self.shared)?;
         if !self.logins.has_capacity(datagram) {
             return Err(refusal(Reason::ServerBusy));
         }
@@ -341,14 +407,30 @@ impl Gateway {
     }
 
     /// Removes a device. If it still waits for its login, it gets the refusal.
-    fn end(&mut self, session: SessionId, (code, cause): Refused, now: Now, fx: &mut dyn Effects) {
-        if let Some((peer, datagram)) = self.take_login(session)
+    fn end(&mut self, session: SessionId, refused: Refused, now: Now, fx: &mut dyn Effects) {
+        self.end_with(session, refused, now, fx, |_| {});
+    }
+
+    fn end_with(
+        &mut self,
+        session: SessionId,
+        (code, cause): Refused,
+        now: Now,
+        fx: &mut dyn Effects,
+        last: impl FnOnce(&mut Turn),
+    ) {
+        if self.restorations.contains(session) {
+            self.refuse_restored(session, (code, cause), now, fx);
+        } else if let Some((peer, datagram)) = self.take_login(session)
             && let Ok(request) = Message::parse_leniently(&datagram)
         {
             self.shared.log_refusal(cause, endpoint_name(&request), &peer, now);
             fx.send(&peer, &request.header.response(code).encode());
         }
-        self.turn(session, now, fx, |_, turn| turn.endpoint.phase = Phase::Ended(End::Lost));
+        self.turn(session, now, fx, |_, turn| {
+            last(turn);
+            turn.endpoint.phase = Phase::Ended(End::Lost);
+        });
     }
 
     /// Lets a device handle one input, and then brings its timer, its memory and the indexes up to date.
@@ -365,13 +447,18 @@ impl Gateway {
         let turn = &mut Turn { session, endpoint, shared: &mut self.shared, now, fx };
         act(activity, turn);
         if let Phase::Ended(end) = turn.endpoint.phase {
+            // A successor may have written the record already.
+            turn.endpoint.has_moved = false;
+            saving::save(activity, turn);
+            turn.shared.storage.release(session);
             activity.abandon(turn);
             turn.fx.close(session, end);
             self.timers.cancel(session.0);
             self.devices.readdress(session, old, None);
             return self.devices.remove(session);
         }
-        self.timers.wake_by(session.0, activity.advance(turn));
+        let wake_at = activity.advance(turn);
+        self.timers.wake_by(session.0, saving::save(activity, turn).map_or(wake_at, |at| at.min(wake_at)));
         let (bytes, new) = (activity.trim(), address(turn.endpoint));
         turn.hold(bytes);
         if bytes == 0 {
@@ -400,6 +487,18 @@ impl Gateway {
 /// As in 4.4, a device may send its location in one option, or with empty segments.
 fn path(request: &Message) -> Vec<&str> {
     request.texts(CoapOption::UriPath).into_iter().flatten().flat_map(segments).collect()
+}
+
+/// Decides about the record of a device whose session the broker has ended. It stays unless an operator has ended the session.
+fn note_end(reason: Reason, turn: &mut Turn) {
+    if turn.endpoint.phase != Phase::Registered {
+        return;
+    }
+    if reason == Reason::AdministrativeAction || refusal(reason).0 == code::FORBIDDEN {
+        turn.shared.storage.note_removal();
+    } else if turn.endpoint.has_moved && reason != Reason::SessionTakenOver {
+        turn.shared.storage.note_change();
+    }
 }
 
 /// A device takes 4.03 as final, and tries again after 5.03.

@@ -1,4 +1,5 @@
-//! Matches the ACKs, answers and notifications of a device with its requests and observations.
+//! Matches the ACKs, answers and notifications of a device with its requests and observations. A device gets one request at a time
+//! (RFC 7252 §4.7), and none between the blocks of another.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use super::exchange::Exchange;
 use super::observations::Observations;
 use super::order::{Failure, Order};
 use super::receipts::Reply;
-use super::turn::Turn;
+use super::turn::{Contact, Turn};
 use super::uplink::{self, Uplink};
 use crate::coap::code;
 use crate::coap::message::{CoapOption, Kind, Message, Token};
@@ -17,27 +18,46 @@ use crate::coap::message::{CoapOption, Kind, Message, Token};
 #[derive(Default)]
 pub struct Inflight {
     exchanges: Vec<Exchange>,
-    observations: Observations,
+    pub observations: Observations,
 }
 
 /// The owner of a response.
 #[derive(Clone, Copy)]
 pub enum Match {
     Exchange(usize),
+    /// The ping of an exchange.
+    Ping(usize),
     Observation,
 }
 
 impl Inflight {
-    /// Returns whether fewer than `limit` requests are in flight. A write in blocks keeps later commands from overtaking it.
-    pub fn has_capacity(&self, limit: usize) -> bool {
-        self.exchanges.len() < limit && !self.exchanges.iter().any(Exchange::is_uploading)
+    /// Returns whether the next command may start.
+    pub fn has_capacity(&self) -> bool {
+        !self.exchanges.iter().any(|it| it.is_outstanding() || it.awaits_turn())
+    }
+
+    /// Goes on with the request that has waited longest for its turn, if the device is free.
+    pub fn resume(&mut self, turn: &mut Turn) {
+        if !self.is_busy()
+            && let Some(next) = self.exchanges.iter_mut().find(|it| it.awaits_turn())
+        {
+            next.send(turn);
+        }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.exchanges.iter().any(Exchange::is_outstanding)
+    }
+
+    pub fn has_token(&self, token: Token) -> bool {
+        self.observations.contains(token) || self.exchanges.iter().any(|it| it.token == token)
     }
 
     pub fn start(&mut self, order: Arc<Order>, turn: &mut Turn) {
         let Some(token) = self.observations.prepare(&order, turn) else {
             return turn.drop_order(&order, Failure::OBSERVATIONS_FULL);
         };
-        let mut exchange = Exchange::new(order, token, turn.now);
+        let mut exchange = Exchange::new(order, token);
         exchange.start(turn);
         self.exchanges.push(exchange);
     }
@@ -49,7 +69,8 @@ impl Inflight {
             let fits = |it: &Exchange| {
                 it.unacknowledged() == Some(header.id) && [it.token, Token::default()].contains(&header.token)
             };
-            return self.exchanges.iter().position(fits).map(Match::Exchange);
+            let ping = || self.exchanges.iter().position(|it| it.ping_id == Some(header.id)).map(Match::Ping);
+            return self.exchanges.iter().position(fits).map(Match::Exchange).or_else(ping);
         }
         let is_observed = self.observations.find(header.token).is_some();
         // A notification answers no cancellation, and no request whose ACK may still bring the answer.
@@ -75,7 +96,17 @@ impl Inflight {
     ) -> Option<Uplink> {
         let header = message.header;
         let number = message.number(CoapOption::Observe).filter(|_| code::is_success(header.code));
+        turn.hear(Contact::Answered);
+        self.exchanges.iter_mut().for_each(|exchange| exchange.refund(turn));
         let (mut exchange, is_late) = match found {
+            Match::Ping(index) => {
+                self.exchanges[index].receive_pong(turn);
+                return None;
+            }
+            Match::Exchange(index) if header.code == code::UNAVAILABLE && self.postpone(index) => {
+                reply.send(code::CHANGED, turn);
+                return None;
+            }
             Match::Exchange(index) if header.code == code::EMPTY => {
                 return self.receive_empty(index, header.kind, turn);
             }
@@ -90,7 +121,7 @@ impl Inflight {
                     request.is_notified = request.order.command.observes();
                 }
                 let is_late = number.is_some_and(|number| observation.is_late(number, turn.now));
-                (Exchange::new(observation.order.clone(), header.token, turn.now), is_late)
+                (Exchange::new(observation.order.clone(), header.token), is_late)
             }
         };
         // A late notification is published, as in 4.4. It may come from a port that the device has left.
@@ -105,10 +136,10 @@ impl Inflight {
         {
             // A missing Observe number ends no observation, because some NB-IoT modules never send one.
             if !command.observes() || header.code == code::NOT_FOUND {
-                self.observations.remove(token);
+                self.observations.remove(token, turn);
             } else if !code::is_success(header.code) {
                 // As in 4.4, a device may go on after a failed reading, or after it has refused a second `observe`.
-                self.observations.fail(token);
+                self.observations.fail(token, turn);
             } else if !is_late {
                 observation.note_value(number, turn.now);
             }
@@ -136,18 +167,34 @@ impl Inflight {
                 if is_late {
                     exchange.restart_download();
                 }
-                exchange.send(turn);
+                if self.is_busy() {
+                    exchange.await_turn();
+                } else {
+                    exchange.send(turn);
+                }
                 self.exchanges.push(exchange);
             }
         }
         uplink
     }
 
+    /// Puts a request behind the blocks of a notification that has crossed it, and for which the device has refused it. Returns false
+    /// if there is none.
+    fn postpone(&mut self, index: usize) -> bool {
+        let is_crossed = self.exchanges.iter().any(|it| it.awaits_turn() && it.is_downloading());
+        if !is_crossed || !self.exchanges[index].may_repeat() {
+            return false;
+        }
+        self.exchanges[index].await_turn();
+        self.exchanges[index..].rotate_left(1);
+        true
+    }
+
     fn receive_empty(&mut self, index: usize, kind: Kind, turn: &mut Turn) -> Option<Uplink> {
         if kind == Kind::Reset {
             let exchange = self.exchanges.remove(index);
             exchange.fail(Failure::RESET, turn);
-            self.observations.fail(exchange.token);
+            self.observations.fail(exchange.token, turn);
             return None;
         }
         let exchange = &mut self.exchanges[index];
@@ -165,7 +212,7 @@ impl Inflight {
                 exchange.fail(Failure::TIMED_OUT, turn);
                 // As in 4.4, an unanswered `observe` stays valid: a mobile network may deliver it when the device wakes.
                 if !exchange.order.command.observes() {
-                    self.observations.fail(exchange.token);
+                    self.observations.fail(exchange.token, turn);
                 }
                 is_silent |= exchange.unacknowledged().is_some();
             }
@@ -178,12 +225,11 @@ impl Inflight {
     pub fn abandon(&mut self, turn: &mut Turn) {
         for exchange in self.exchanges.drain(..) {
             exchange.fail(Failure::ENDED, turn);
-            self.observations.fail(exchange.token);
         }
     }
 
     pub fn wake_at(&self) -> Option<Now> {
-        self.exchanges.iter().map(Exchange::wake_at).min()
+        self.exchanges.iter().filter_map(Exchange::wake_at).min()
     }
 
     /// Frees an empty list, and returns the bytes in use.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use super::order::Order;
+use super::order::{Failure, Order};
+use super::snapshot::{self, StoredObservation};
 use super::turn::Turn;
 use crate::coap::message::Token;
 
@@ -39,6 +40,9 @@ impl Observations {
                 self.list.iter_mut().find(|it| !it.is_cancelled && it.order.command.same_target(command))
         {
             known.is_cancelled = command.cancels();
+            if order.origin.is_some() && known.order.command != *command {
+                turn.shared.storage.note_change();
+            }
             // `auto_observe` must not take the `reqID` from the notifications of an application.
             if command.observes() && order.origin.is_some() {
                 self.bytes = self.bytes - known.order.bytes() + order.bytes();
@@ -51,17 +55,47 @@ impl Observations {
             if self.list.len() >= OBSERVATIONS_MAX || !turn.may_hold(order.bytes()) {
                 return None;
             }
-            self.bytes += order.bytes();
-            self.list.reserve_exact(1);
-            self.list.push(Observation {
-                order: order.clone(),
-                newest: None,
-                token,
-                has_worked: false,
-                is_cancelled: false,
-            });
+            self.add(token, order.clone());
+            turn.shared.storage.note_change();
         }
         Some(token)
+    }
+
+    fn add(&mut self, token: Token, order: Arc<Order>) -> &mut Observation {
+        self.bytes += order.bytes();
+        self.list.reserve_exact(1);
+        self.list.push(Observation { order, newest: None, token, has_worked: false, is_cancelled: false });
+        self.list.last_mut().expect("it has just been added")
+    }
+
+    pub fn stored(&self) -> Vec<StoredObservation> {
+        self.list
+            .iter()
+            .filter(|it| !it.is_cancelled)
+            .filter_map(|it| snapshot::pack(it.token, &it.order))
+            .collect()
+    }
+
+    pub fn restore(&mut self, stored: Vec<StoredObservation>, turn: &mut Turn) {
+        for (token, order) in stored.into_iter().filter_map(snapshot::unpack) {
+            if !turn.may_hold(self.bytes + order.bytes()) {
+                turn.drop_order(&order, Failure::OBSERVATIONS_FULL);
+                continue;
+            }
+            // The devices share the orders of `lwm2m.auto_observe`.
+            let order = match order.origin {
+                None => {
+                    let shared = turn.shared.automatic_orders.entry(order.command.path().into());
+                    shared.or_insert_with(|| Arc::new(order)).clone()
+                }
+                Some(_) => Arc::new(order),
+            };
+            self.add(token, order).has_worked = true;
+        }
+    }
+
+    pub fn contains(&self, token: Token) -> bool {
+        self.list.iter().any(|observation| observation.token == token)
     }
 
     pub fn find(&mut self, token: Token) -> Option<&mut Observation> {
@@ -69,16 +103,19 @@ impl Observations {
     }
 
     /// Forgets an observation. A later notification gets a reset, which ends it on the device too.
-    pub fn remove(&mut self, token: Token) {
+    pub fn remove(&mut self, token: Token, turn: &mut Turn) {
         for observation in self.list.extract_if(.., |observation| observation.token == token) {
             self.bytes -= observation.order.bytes();
+            if !observation.is_cancelled {
+                turn.shared.storage.note_change();
+            }
         }
     }
 
     /// Handles a request that has failed. An observation stays if it has worked before and is still wanted.
-    pub fn fail(&mut self, token: Token) {
+    pub fn fail(&mut self, token: Token, turn: &mut Turn) {
         if self.find(token).is_some_and(|it| it.is_cancelled || !it.has_worked) {
-            self.remove(token);
+            self.remove(token, turn);
         }
     }
 

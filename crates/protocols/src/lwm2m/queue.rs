@@ -1,4 +1,4 @@
-//! Decides when a command goes to its device: queue mode, the limit of requests in flight, and `lwm2m.auto_observe`.
+//! Decides when a command goes to its device: queue mode, a device that is silent, and `lwm2m.auto_observe`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use super::order::{Failure, Order};
 use super::path::segments;
 use super::turn::{Phase, Turn};
 
-const INFLIGHT_MAX: usize = 128;
-/// The limit in queue mode and for `auto_observe`, where the device may be asleep or its address forged.
-const PACED_INFLIGHT_MAX: usize = 16;
+/// The least time between two commands in queue mode, and two of `auto_observe`.
 const PACE_MS: u64 = 100;
 const AUTO_OBSERVE_DELAY_MS: u64 = 2_000;
 const AUTOMATIC_ORDERS_MAX: usize = 1_024;
+/// The time of an automatic observation that waits for the next contact of the device.
+const AT_CONTACT: Now = Now(u64::MAX);
 
 /// The commands of a device that have not been sent.
 #[derive(Default)]
@@ -27,6 +27,8 @@ pub struct Queue {
     bytes: usize,
     /// So many commands at the front need not wait for the device's next contact.
     released: usize,
+    /// So many commands at the front have waited since the device last failed to answer.
+    overdue: usize,
     next_at: Now,
     /// The time of the next automatic observation, and its position in the object list.
     auto_observe: Option<(Now, usize)>,
@@ -75,15 +77,43 @@ impl Queue {
     /// Notes a contact of the device, which releases all commands that wait.
     pub fn wake(&mut self, turn: &mut Turn) {
         turn.endpoint.awake_until = turn.now.plus(turn.shared.settings.qmode_time_window.as_secs() * 1000);
-        self.released = self.waiting.len();
+        (self.released, self.overdue) = (self.waiting.len(), 0);
+        if let Some((at @ AT_CONTACT, _)) = &mut self.auto_observe {
+            *at = turn.now;
+        }
     }
 
     /// Notes that the device does not answer.
     pub fn pause(&mut self, turn: &mut Turn) {
-        self.auto_observe = None;
+        self.auto_observe = self.auto_observe_position().map(|position| (AT_CONTACT, position));
         if turn.endpoint.registration.is_queue_mode {
             (self.released, turn.endpoint.awake_until) = (0, turn.now);
+            return;
         }
+        // With a time-out for each of them, the last commands would run hours after their senders have given up.
+        for _ in 0..self.overdue {
+            if let Some(Waiting { order, .. }) = self.pop() {
+                turn.drop_order(&order, Failure::TIMED_OUT);
+            }
+        }
+        self.overdue = self.waiting.len();
+    }
+
+    fn pop(&mut self) -> Option<Waiting> {
+        let first = self.waiting.pop_front()?;
+        self.bytes -= first.order.bytes();
+        (self.released, self.overdue) = (self.released.saturating_sub(1), self.overdue.saturating_sub(1));
+        Some(first)
+    }
+
+    pub fn auto_observe_position(&self) -> Option<usize> {
+        self.auto_observe.map(|(_, position)| position)
+    }
+
+    /// Goes on with the automatic observations of a restored device.
+    pub fn resume_auto_observe(&mut self, position: Option<usize>, turn: &Turn) {
+        let is_on = turn.shared.settings.auto_observe != AutoObserve::Off;
+        self.auto_observe = position.filter(|_| is_on).map(|position| (turn.now, position));
     }
 
     pub fn begin_auto_observe(&mut self, turn: &Turn) {
@@ -99,18 +129,12 @@ impl Queue {
         if turn.endpoint.phase != Phase::Registered || !turn.endpoint.owns_address {
             return None;
         }
-        let (limit, pace_ms) = if turn.endpoint.registration.is_queue_mode {
-            (PACED_INFLIGHT_MAX, PACE_MS)
-        } else {
-            (INFLIGHT_MAX, 0)
-        };
+        let pace_ms = if turn.endpoint.registration.is_queue_mode { PACE_MS } else { 0 };
         while self.released > 0
             && self.next_at <= turn.now
-            && inflight.has_capacity(limit)
-            && let Some(Waiting { order, expires_at, .. }) = self.waiting.pop_front()
+            && inflight.has_capacity()
+            && let Some(Waiting { order, expires_at, .. }) = self.pop()
         {
-            self.released -= 1;
-            self.bytes -= order.bytes();
             if expires_at.is_some_and(|at| at < turn.now) {
                 turn.drop_order(&order, Failure::EXPIRED);
             } else {
@@ -119,7 +143,7 @@ impl Queue {
             }
         }
         if let Some((_, from)) =
-            self.auto_observe.take_if(|(at, _)| *at <= turn.now && inflight.has_capacity(PACED_INFLIGHT_MAX))
+            self.auto_observe.take_if(|(at, _)| *at <= turn.now && inflight.has_capacity())
             && let Some((position, order)) = automatic_order(from, turn)
         {
             inflight.start(order, turn);

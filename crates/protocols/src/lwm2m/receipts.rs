@@ -69,6 +69,9 @@ impl Receipts {
                 return None;
             }
         };
+        if code == code::CREATED {
+            turn.shared.storage.note_change();
+        }
         self.0.remove(index).reply.send(code, turn);
         Some(code)
     }
@@ -146,7 +149,9 @@ impl Reply {
     /// Replies now, and in the same way to each later copy of the message.
     pub fn send(&self, code: u8, turn: &mut Turn) {
         self.remember(code, turn);
-        self.encode(code, &turn.endpoint.name, |datagram| turn.fx.send(&self.to, datagram));
+        self.encode(code, &turn.endpoint.name, |datagram| {
+            turn.shared.storage.send(turn.session, &self.to, datagram, turn.fx)
+        });
     }
 
     fn remember(&self, code: u8, turn: &mut Turn) {

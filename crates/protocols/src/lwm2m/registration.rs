@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::content::link;
 use crate::coap::code;
 use crate::coap::message::{CoapOption, Message};
+use crate::coap::retransmission::TRANSMIT_WAIT_MS;
 use crate::seed::Seed;
 
 /// The limit of the links in the body of a registration.
@@ -26,12 +27,12 @@ const SHORT_TEXT_BYTES: usize = 1 << 10;
 pub type Refused = (u8, &'static str);
 
 /// The current registration of a device, without its name.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Registration {
     /// A JSON object.
-    parameters: Arc<str>,
+    pub parameters: Arc<str>,
     /// The alternate path and then the objects, one on each line. Empty if the device has sent no links.
-    links: Arc<str>,
+    pub links: Arc<str>,
     /// Seconds.
     pub lifetime: u32,
     pub is_queue_mode: bool,
@@ -81,6 +82,13 @@ impl Registration {
             lifetime: lifetime.try_into().unwrap_or(u32::MAX),
             is_queue_mode,
         })
+    }
+
+    /// The time until the registration ends without an update. A device may begin its update at the very end of the lifetime, and
+    /// may have to repeat it.
+    pub fn patience_ms(&self) -> u64 {
+        let lifetime_ms = u64::from(self.lifetime) * 1000;
+        lifetime_ms + (lifetime_ms / 2).min(TRANSMIT_WAIT_MS)
     }
 
     /// The prefix of the path of each command.

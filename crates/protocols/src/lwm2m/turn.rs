@@ -12,8 +12,11 @@ use super::last_answers::LastAnswers;
 use super::objects::Objects;
 use super::order::{Failure, Order};
 use super::registration::{Pool, Registration};
+use super::storage::Storage;
+use super::store::tag_of;
 use super::topics::{Topic, Topics};
 use super::warnings::Warnings;
+use crate::allowance::Allowance;
 use crate::coap::duplicates::Duplicates;
 use crate::coap::message::Token;
 use crate::datagram::{Effects, Peer};
@@ -41,22 +44,35 @@ pub struct Turn<'a> {
 impl Turn<'_> {
     pub fn send(&mut self, datagram: &[u8]) {
         if self.endpoint.owns_address {
-            self.fx.send(&self.endpoint.peer, datagram);
+            self.shared.storage.send(self.session, &self.endpoint.peer, datagram, self.fx);
         }
     }
 
     /// Makes the sender of a new message the address of the device. The caller has checked [`Peer::may_move_to`].
     pub fn follow(&mut self, from: &Peer) {
+        let Endpoint { peer, owns_address, phase, .. } = *self.endpoint;
+        // The address of a device with DTLS is of no use after a restart.
+        self.endpoint.has_moved |=
+            phase == Phase::Registered && from.association.is_none() && (peer != *from || !owns_address);
         self.endpoint.owns_address = true;
+        self.hear(Contact::Heard);
         if self.endpoint.peer != *from {
             self.endpoint.peer = *from;
             self.fx.follow(self.session, from);
         }
     }
 
-    /// Returns 32 random bits (RFC 7252 §5.3.1) and the number of the session, which finds the device behind any port.
+    /// Notes a sign of the device.
+    pub fn hear(&mut self, contact: Contact) {
+        if self.endpoint.contact == Contact::Restored {
+            self.shared.storage.note_contact(self.session);
+        }
+        self.endpoint.contact = self.endpoint.contact.max(contact);
+    }
+
+    /// Returns 32 random bits (RFC 7252 §5.3.1) and the tag of the name, which finds the device behind any port and on any node.
     pub fn new_token(&mut self) -> Token {
-        ((self.shared.random.number() << 32) | u64::from(self.session.0)).to_be_bytes().into()
+        ((self.shared.random.number() << 32) | u64::from(tag_of(&self.endpoint.name))).to_be_bytes().into()
     }
 
     pub fn new_message_id(&mut self) -> u16 {
@@ -82,7 +98,7 @@ impl Turn<'_> {
 
     /// Returns whether the device may hold so many more bytes.
     pub fn may_hold(&self, more: usize) -> bool {
-        let bytes = self.endpoint.held_bytes + more;
+        let bytes = self.endpoint.held_bytes as usize + more;
         bytes <= DEVICE_BYTES_GRANTED
             || (bytes <= DEVICE_BYTES_MAX.max(4 * packet_bytes_max(self.fx.zone()))
                 && self.shared.held_bytes + more <= GATEWAY_BYTES_MAX)
@@ -90,9 +106,9 @@ impl Turn<'_> {
 
     /// Records the bytes that the device holds now.
     pub fn hold(&mut self, bytes: usize) {
-        self.shared.held_bytes -= self.endpoint.held_bytes.saturating_sub(DEVICE_BYTES_GRANTED);
+        self.shared.held_bytes -= (self.endpoint.held_bytes as usize).saturating_sub(DEVICE_BYTES_GRANTED);
         self.shared.held_bytes += bytes.saturating_sub(DEVICE_BYTES_GRANTED);
-        self.endpoint.held_bytes = bytes;
+        self.endpoint.held_bytes = bytes as u32;
     }
 
     /// Counts and logs a command without an answer. Applications of 4.4 expect no uplink for it.
@@ -123,9 +139,9 @@ impl Turn<'_> {
     }
 }
 
-/// Returns the session that a token from [`Turn::new_token`] names.
-pub fn session_of(token: Token) -> Option<SessionId> {
-    token.as_bytes().last_chunk().map(|bytes| SessionId(u32::from_be_bytes(*bytes)))
+/// Returns the tag in a token from [`Turn::new_token`].
+pub fn tag_in(token: Token) -> Option<u32> {
+    token.as_bytes().last_chunk().map(|bytes| u32::from_be_bytes(*bytes))
 }
 
 /// The state that a device also has while it is idle.
@@ -143,7 +159,11 @@ pub struct Endpoint {
     pub awake_until: Now,
     /// The number of its messages, which tells a wrapped message id from a duplicate.
     pub messages: u32,
-    held_bytes: usize,
+    pub contact: Contact,
+    /// The store has an earlier address, and may get the new one from this second on.
+    pub has_moved: bool,
+    pub move_due_secs: u32,
+    held_bytes: u32,
     /// The length of its longest topic.
     topic_bytes: u16,
     message_id: u16,
@@ -163,12 +183,28 @@ impl Endpoint {
             expires_at,
             awake_until: Now(0),
             messages: 0,
+            contact: Contact::Heard,
+            has_moved: false,
+            move_due_secs: 0,
             held_bytes: 0,
             topic_bytes: lengths.into_iter().fold(0, usize::max).try_into().unwrap_or(u16::MAX),
             message_id: shared.random.number() as u16,
             packet_id: 0,
         }
     }
+}
+
+/// The strongest sign that the gateway has of a device.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Contact {
+    /// Only its record in the store.
+    Restored,
+    /// A DTLS handshake, and no message over it.
+    Handshake,
+    /// A message, whose address may be forged.
+    Heard,
+    /// An answer, which proves that it receives at its IP address.
+    Answered,
 }
 
 /// The steps of a registration.
@@ -196,6 +232,8 @@ pub struct Shared {
     /// The orders of `lwm2m.auto_observe`, by path.
     pub automatic_orders: Map<String, Arc<Order>>,
     pub warnings: Warnings,
+    pub allowance: Allowance,
+    pub storage: Storage,
     held_bytes: usize,
 }
 
@@ -211,6 +249,8 @@ impl Shared {
             last_answers: LastAnswers::new(seed),
             automatic_orders: Map::with_hasher(seed),
             warnings: Warnings::default(),
+            allowance: Allowance::new(seed),
+            storage: Storage::default(),
             held_bytes: 0,
         }
     }

@@ -170,7 +170,7 @@ fn any_sequence_of_inputs_leaves_no_device_behind() {
         world.broker(3, Reason::Success);
         random.list(150, |random| world.step(random));
         world.broker(3, Reason::Success);
-        world.wait(86_400_000);
+        world.wait(86_493_000);
         assert!(world.fx.open.is_empty() && world.gateway.channels(0).next().is_none());
     });
 }

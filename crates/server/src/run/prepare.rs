@@ -62,8 +62,18 @@ impl PreparedNode {
         let unapplied = emqx5::check(settings).map_err(StartError)?;
         let count = shard_count(settings);
         let Sockets { name, bus, peers, registration, listeners } = Sockets::bind(settings, count).await?;
-        let Storage { clock, store, disk, retained, delayed, access, access_control, alarms, stamps } =
-            Storage::open(settings)?;
+        let Storage {
+            clock,
+            store,
+            disk,
+            retained,
+            delayed,
+            access,
+            access_control,
+            registrations,
+            alarms,
+            stamps,
+        } = Storage::open(settings)?;
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
@@ -90,6 +100,7 @@ impl PreparedNode {
             has_current_log: false.into(),
             disk: disk.disk(),
             access_control,
+            registrations: registrations.shared(),
             memory: Arc::new(Gauge::new(settings.node.max_memory)),
             clock: clock.clone(),
             control: ControlHandle { sender },
@@ -114,6 +125,7 @@ impl PreparedNode {
             interest,
             shared: shared.clone(),
             access,
+            registrations,
             alarms,
             loaded: stamps,
             data_dir: settings.node.data_dir.clone(),

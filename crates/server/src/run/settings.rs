@@ -33,7 +33,7 @@ pub(super) fn cluster_setup(settings: &Settings, name: NodeName, saved: &SavedSt
         state: saved.bytes(),
         seed: platform::random::bytes(),
         tables: wire_ids::TABLES.to_vec(),
-        maps: vec![wire_ids::RETAINED, wire_ids::ACCESS],
+        maps: vec![wire_ids::RETAINED, wire_ids::ACCESS, wire_ids::REGISTRATIONS],
         autoclean: settings.cluster.autoclean,
         autoheal: settings.cluster.autoheal,
         discovers: settings.cluster.discovery.is_automatic(),

@@ -14,6 +14,7 @@ use super::{import, own_data};
 use node::alarms::Alarms;
 use node::delayed::Delayed;
 use node::ready::StartError;
+use node::registrations::RegistrationStore;
 use node::retained::RetainedStore;
 
 pub(super) struct Storage {
@@ -24,6 +25,7 @@ pub(super) struct Storage {
     pub delayed: Arc<Delayed>,
     pub access: AccessStore,
     pub access_control: Arc<AccessControl>,
+    pub registrations: RegistrationStore,
     pub alarms: Alarms,
     /// The stamps of all replicated records, for the clock of the cluster machine.
     pub stamps: Vec<Stamp>,
@@ -35,6 +37,7 @@ impl Storage {
         let unreadable = |e: store::StoreError| StartError(e.to_string());
         let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
+        let is_new = !own_data::exists(data_dir);
         own_data::prepare(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
@@ -54,7 +57,23 @@ impl Storage {
             AccessControl::open(settings, &access, auth::open_back_ends(settings).map_err(StartError)?)
                 .map_err(StartError)?,
         );
+        if is_new {
+            RegistrationStore::mark_as_new(&store).map_err(unreadable)?;
+        }
+        let registrations = RegistrationStore::open(&store, disk.disk(), |stamp| stamps.push(stamp));
+        let registrations = registrations.map_err(unreadable)?;
         let alarms = Alarms::open(&store, disk.disk(), settings.alarms).map_err(unreadable)?;
-        Ok(Storage { clock, store, disk, retained, delayed, access, access_control, alarms, stamps })
+        Ok(Storage {
+            clock,
+            store,
+            disk,
+            retained,
+            delayed,
+            access,
+            access_control,
+            registrations,
+            alarms,
+            stamps,
+        })
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::kind::Kind;
-use crate::reader::{Reader, Setting, duration, flag, list, number, optional, path, size, string};
+use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, size, string};
 use crate::settings::listener::{Listener, Protocol};
-use crate::settings::tls::{self, ListenerTls, Psk};
+use crate::settings::tls::{self, CertPart, ListenerTls, Psk};
 use crate::settings::zone::{Anonymous, Zone, Zones};
 use crate::table::{Row, settings};
 use crate::value::{self, ListenAddress};
@@ -47,6 +47,17 @@ settings! {
         /// Buffers of the kernel for each socket: `recbuf` and `sndbuf`. Other names have no effect.
         buffers: [Option<usize>; 2] = |it| ["recbuf", "sndbuf"].map(|name| optional(size)(&it.with(name)).filter(|_| kind == Kind::Lwm2m)),
             ["lwm2m.opts.$name": ByteSize];
+        /// Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate. A PSK
+        /// identity stands for both.
+        as_username: Option<CertPart> = optional(name_part), [
+            "{coap,lwm2m}.dtls.peer_cert_as_username": OneOf["cn", "dn"] @ NewConnections;
+            /// Takes the user name from the common name (`cn`) or the distinguished name (`dn`) of the client's certificate.
+            "stomp.listener.peer_cert_as_username": OneOf["cn", "dn"] @ NewConnections
+        ];
+        /// Takes the client id from the PSK identity or the certificate, not from `c=`. The values are those of
+        /// `coap.dtls.peer_cert_as_username`.
+        as_client_id: Option<CertPart> = |it| optional(name_part)(it).filter(|_| kind == Kind::Coap),
+            ["coap.dtls.peer_cert_as_clientid": OneOf["cn", "dn"] @ NewConnections];
     }
 
     /// `coap.dtls.*`, `lwm2m.dtls.*`, and the TLS in `stomp.listener.*`.
@@ -118,7 +129,8 @@ pub(super) fn rows() -> Vec<Row> {
 /// Reads the listeners of a gateway.
 pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) -> Vec<Listener> {
     let reader = reader.under(&kind.prefix().split('.').collect::<Vec<_>>());
-    let Ports { all, max_connections, zone, buffers: [recbuf, sndbuf] } = Ports::read(&reader, kind, zones);
+    let Ports { all, max_connections, zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
+        Ports::read(&reader, kind, zones);
     let listener = |(protocol, name, address): Port| Listener {
         gateway: Some(kind),
         publish_qos,
@@ -138,8 +150,8 @@ pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) 
         recbuf,
         sndbuf,
         nodelay: None,
-        peer_cert_as_username: None,
-        peer_cert_as_clientid: None,
+        peer_cert_as_username: as_username,
+        peer_cert_as_clientid: as_client_id,
         tls: matches!(protocol, Protocol::Ssl | Protocol::Dtls).then(|| encryption(&reader, kind)),
         websocket: None,
     };
@@ -165,6 +177,10 @@ fn ports([sn, stomp, ssl, udp, dtls]: &[Setting; 5], kind: Kind) -> Vec<Port> {
         }
         Kind::Coap | Kind::Lwm2m => [numbered(Protocol::Udp, udp), numbered(Protocol::Dtls, dtls)].concat(),
     }
+}
+
+fn name_part(setting: &Setting) -> CertPart {
+    choice([CertPart::CommonName, CertPart::DistinguishedName])(setting)
 }
 
 fn zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {

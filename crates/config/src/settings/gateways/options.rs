@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::reader::{
-    Reader, Setting, choice, duration, flag, list, number, optional, path, positive, secret, string,
+    Reader, Setting, choice, duration, flag, list, number, optional, path, positive, secret, size, string,
 };
 use crate::table::settings;
 use crate::value::Secret;
@@ -89,6 +89,13 @@ settings! {
         xml_dir: PathBuf = path, ["lwm2m.xml_dir": File = "etc/lwm2m_xml"];
         /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
         publish_qos: u8 = choice([0, 1]), ["lwm2m.publish_qos": OneOf["0", "1"] = "0"];
+        /// Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a
+        /// mismatch, and `warn` raises an alarm. `auto` is `warn` in a cluster that began with release 0.3 or earlier, and else `on`.
+        check_identity: IdentityCheck = choice([IdentityCheck::Auto, IdentityCheck::On, IdentityCheck::Warn, IdentityCheck::Off]),
+            ["lwm2m.check_identity": OneOf["auto", "on", "warn", "off"] = "auto"];
+        /// Memory on each node for the stored registrations of the whole cluster. Further registrations end with their gateway.
+        /// 0 stores none.
+        max_stored_bytes: usize = size, ["lwm2m.max_stored_bytes": ByteSize = "512MB"];
     }
 }
 
@@ -112,6 +119,16 @@ pub enum AutoObserve {
     On,
     /// The registered objects with one of these paths.
     Paths(Vec<String>),
+}
+
+/// The reaction to an endpoint name that differs from the name in the DTLS credential.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IdentityCheck {
+    /// `On` in a new installation, and `Warn` in an upgraded one.
+    Auto,
+    On,
+    Warn,
+    Off,
 }
 
 /// The updates of an LwM2M registration that are published.

@@ -154,6 +154,16 @@ function kinds() {
       todo: t("End the other program, or correct the certificate: the listener opens by itself."),
       more: listeners,
     },
+    lwm2m_identity_mismatch: {
+      title: t("An LwM2M device has the name of another"),
+      text: t("Its endpoint name differs from the identity of its key or certificate, so one key can act for any device."),
+      todo: t("Set lwm2m.check_identity to on, or to off if devices share a key."),
+    },
+    lwm2m_store_full: {
+      title: t("LwM2M registrations are not stored"),
+      text: t("New devices work, but a restart of their node ends their registrations."),
+      todo: t("Raise lwm2m.max_stored_bytes, or check the disk."),
+    },
     node_evacuated: {
       title: t("A node is evacuated"),
       text: t("It gives its clients to other nodes and takes no new ones, even after a restart."),

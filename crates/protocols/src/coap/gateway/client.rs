@@ -181,7 +181,16 @@ impl Client {
     fn handle(&mut self, event: Event<'_>, work: &mut Work, turn: &mut Turn<'_>) {
         match event {
             Event::Connected { .. } => self.is_connected = true,
-            Event::Message(message) => self.observations.deliver(&message, self.owner(), turn),
+            Event::Message(message) => {
+                let owner = self.owner();
+                self.observations.deliver(&message, owner, turn);
+                work.ended.extend(self.observations.end_outdated(
+                    message.topic,
+                    owner,
+                    &mut work.downloads,
+                    turn,
+                ));
+            }
             Event::Ack { kind: AckKind::Puback, packet_id, reason } => {
                 self.resume(packet_id, reason, work, turn)
             }

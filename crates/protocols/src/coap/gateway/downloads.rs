@@ -20,6 +20,8 @@ const DOWNLOADS_MAX: usize = 64;
 const LIFETIME_MS: u64 = 100_000;
 /// A client that knows no blocks never asks for the second, and should soon get its next short notification.
 const SECOND_BLOCK_WAIT_MS: u64 = 4_000;
+/// The last copy of a request for a block leaves at the end of the span, which begins when the block before has arrived.
+const NEXT_BLOCK_WAIT_MS: u64 = TRANSMIT_SPAN_MS + 5_000;
 
 /// The downloads of a client, the oldest first.
 #[derive(Default)]
@@ -110,6 +112,9 @@ impl Downloads {
         if block.number == 0 && (resource.root == Root::Ps || download.is_complete()) {
             return None;
         }
+        if !exchange.accepts(download.version.content.format) {
+            return Some(exchange.header.response(code::NOT_ACCEPTABLE));
+        }
         let response = exchange.header.response(code::CONTENT);
         if let Some((_, version)) = download.ending.as_ref().filter(|(last, _)| last == key) {
             return Some(version.fill(response, block));
@@ -148,7 +153,7 @@ impl Downloads {
     pub fn delay(&self, peer: &Peer, resource: &Resource, blocks: usize) -> Option<Now> {
         let download = &self.0[self.position(peer, resource)?];
         let wait_ms =
-            if download.is_requested || blocks > 1 { TRANSMIT_SPAN_MS } else { SECOND_BLOCK_WAIT_MS };
+            if download.is_requested || blocks > 1 { NEXT_BLOCK_WAIT_MS } else { SECOND_BLOCK_WAIT_MS };
         (!download.is_complete()).then(|| download.used_at.plus(wait_ms))
     }
 

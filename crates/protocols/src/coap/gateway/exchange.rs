@@ -33,6 +33,7 @@ pub struct Exchange {
     pub resource: Resource,
     pub observe: Option<u32>,
     pub format: Option<u16>,
+    pub accept: Option<u16>,
     pub max_age: u32,
     pub block1: Option<Block>,
     pub block2: Option<Block>,
@@ -79,6 +80,7 @@ impl Exchange {
             resource,
             observe: message.number(CoapOption::Observe),
             format: message.format(),
+            accept: message.number(CoapOption::Accept).and_then(|format| format.try_into().ok()),
             max_age: message.number(CoapOption::MaxAge).unwrap_or(60),
             block1,
             block2: message.block(CoapOption::Block2),
@@ -134,11 +136,17 @@ impl Exchange {
             (_, None) if !self.accepts_absent => Some(code::PRECONDITION_FAILED),
             (Operation::Create, _) | (Operation::Store(_), None) => None,
             (_, None) => Some(code::NOT_FOUND),
+            (_, Some(stored)) if !self.accepts(stored) => Some(code::NOT_ACCEPTABLE),
             (_, Some(stored)) => self
                 .format
                 .is_some_and(|format| format != stored && format != LINK_FORMAT)
                 .then_some(code::BAD_REQUEST),
         }
+    }
+
+    /// Returns whether the response may have this format. Only that to a GET has content.
+    pub fn accepts(&self, format: u16) -> bool {
+        self.header.code != code::GET || self.accept.is_none_or(|wanted| wanted == format)
     }
 
     pub fn wants_later_block(&self) -> bool {

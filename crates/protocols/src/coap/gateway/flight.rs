@@ -5,8 +5,8 @@
 
 use mqtt::Now;
 
-use super::allowance::HEADER_BYTES;
 use super::turn::Turn;
+use crate::allowance::HEADER_BYTES;
 use crate::coap::message::{self, Header, Kind};
 use crate::coap::retransmission::{Retransmission, Step};
 use crate::datagram::Peer;

@@ -1,6 +1,5 @@
 //! The CoAP gateway. It finds the client of each datagram, logs new clients in, and answers strangers and duplicates.
 
-mod allowance;
 mod budget;
 mod client;
 mod downloads;
@@ -64,7 +63,7 @@ impl Gateway {
         fx: &mut dyn Effects,
     ) -> Result<Option<Message>, u8> {
         if message.values(CoapOption::UriPath).eq([&b".well-known"[..], b"core"]) {
-            return discovery(message.header).map(Some);
+            return discovery(&message).map(Some);
         }
         // Simple firmware sends the same bytes from each new socket or DTLS association. They are new messages (§4.5, §9.1.1).
         let endpoint = Peer { credential: from.association.map(Into::into), ..*from };
@@ -210,11 +209,15 @@ impl Machine for Gateway {
 }
 
 /// The response of `/.well-known/core`. It needs no login, and is one byte shorter than the shortest request.
-fn discovery(request: Header) -> Result<Message, u8> {
-    if request.code != code::GET {
+fn discovery(request: &Message) -> Result<Message, u8> {
+    if request.header.code != code::GET {
         return Err(code::METHOD_NOT_ALLOWED);
     }
+    if request.number(CoapOption::Accept).is_some_and(|format| format != u32::from(LINK_FORMAT)) {
+        return Err(code::NOT_ACCEPTABLE);
+    }
     Ok(request
+        .header
         .response(code::CONTENT)
         .with_number(CoapOption::ContentFormat, u32::from(LINK_FORMAT))
         .with_payload(b"</mqtt>,</ps>"))

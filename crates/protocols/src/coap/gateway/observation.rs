@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use super::allowance::HEADER_BYTES;
 use super::budget::{Body, Lease};
 use super::downloads::{Content, Downloads};
 use super::exchange::{Exchange, OCTET_STREAM, Resource};
 use super::flight::{Flight, Outcome, PING_COPY};
 use super::peers::Unconfirmed;
 use super::turn::Turn;
+use crate::allowance::HEADER_BYTES;
 use crate::coap::block::Block;
 use crate::coap::code;
 use crate::coap::message::{self, CoapOption, Header, Kind, Message, Token};
@@ -37,6 +37,8 @@ pub struct Observation {
     pub is_verified: bool,
     /// The Observe number of the response to the registration.
     pub first_sequence: u32,
+    /// The format of that response and of all notifications (§4.2).
+    pub format: u16,
     next_sequence: u32,
     kind: Kind,
     block_exponent: u8,
@@ -85,6 +87,7 @@ impl Observation {
             token: exchange.header.token,
             is_verified: false,
             first_sequence: 0,
+            format: OCTET_STREAM,
             next_sequence: 0,
             kind: exchange.header.kind,
             block_exponent: 0,
@@ -169,7 +172,7 @@ impl Observation {
             Some(Notification { body, .. }) => {
                 let message = Message::new(Header { kind, code: code::CONTENT, id, token: self.token })
                     .with_number(CoapOption::Observe, self.take_sequence());
-                let content = Content { body: body.clone(), format: OCTET_STREAM, is_notification: true };
+                let content = Content { body: body.clone(), format: self.format, is_notification: true };
                 downloads
                     .begin(message, content, self.first_block(), (&self.peer, &self.resource), turn)
                     .encode()
@@ -243,6 +246,13 @@ impl Observation {
     /// The time of the next retransmission, if a CON is in flight.
     pub fn retransmit_at(&self) -> Option<Now> {
         self.flight().map(Flight::due)
+    }
+
+    /// Tells the observer by a code of error that the observation has ended (§3.2).
+    pub fn send_end(&self, code: u8, turn: &mut Turn<'_>) {
+        let id = turn.shared.peers.next_id(&self.peer);
+        let header = Header { kind: Kind::NonConfirmable, code, id, token: self.token };
+        turn.fx.send(&self.peer, &Message::new(header).encode());
     }
 
     /// Reports the notifications that the observer has not taken.

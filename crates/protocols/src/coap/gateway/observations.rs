@@ -10,7 +10,7 @@ use super::peers::Unconfirmed;
 use super::turn::Turn;
 use super::values::Owner;
 use crate::coap::code;
-use crate::coap::message::{Header, Kind, Message};
+use crate::coap::message::Header;
 use crate::datagram::Peer;
 use crate::session::{Loss, Request};
 
@@ -30,6 +30,7 @@ impl Observations {
     pub fn register(
         &mut self,
         exchange: &Exchange,
+        format: u16,
         packet_id: u16,
         downloads: &mut Downloads,
         turn: &mut Turn<'_>,
@@ -42,6 +43,7 @@ impl Observations {
         let is_renewal = known.is_some() && observation.peer == exchange.peer;
         let retain_handling = if is_renewal { RetainHandling::IfNew } else { RetainHandling::Always };
         observation.renew(exchange, downloads, turn);
+        observation.format = format;
         let options = SubscriptionOptions { retain_handling, ..SubscriptionOptions::default() };
         turn.ask(Request::Subscribe {
             packet_id,
@@ -63,14 +65,14 @@ impl Observations {
         Some(index)
     }
 
-    /// The Observe number for the response to a registration, if that is in force.
-    pub fn first_sequence(&self, exchange: &Exchange) -> Option<u32> {
+    /// The Observe number and the format for the response to a registration, if that is in force.
+    pub fn first_response(&self, exchange: &Exchange) -> Option<(u32, u16)> {
         let Exchange { peer, resource, header, .. } = exchange;
         let observation = self
             .list
             .iter()
             .find(|it| it.resource == *resource && it.peer == *peer && it.token == header.token)?;
-        Some(observation.first_sequence)
+        Some((observation.first_sequence, observation.format))
     }
 
     /// Ends the observation of a filter, and returns it if there was one.
@@ -82,6 +84,22 @@ impl Observations {
     ) -> Option<Observation> {
         let index = self.list.iter().position(|observation| *observation.resource.topic == *filter)?;
         Some(self.remove(index, Loss::Rejected, downloads, turn))
+    }
+
+    /// Ends and returns the observation of a topic under `/ps` that has got another format (§4.2).
+    pub fn end_outdated(
+        &mut self,
+        topic: &str,
+        owner: Owner,
+        downloads: &mut Downloads,
+        turn: &mut Turn<'_>,
+    ) -> Option<Observation> {
+        let index =
+            self.list.iter().position(|it| it.resource.root == Root::Ps && *it.resource.topic == *topic)?;
+        turn.shared.values.find(owner, topic).filter(|value| value.format != self.list[index].format)?;
+        let observation = self.remove(index, Loss::Rejected, downloads, turn);
+        observation.send_end(code::NOT_ACCEPTABLE, turn);
+        Some(observation)
     }
 
     /// Queues a message for the observations that it names.
@@ -181,14 +199,7 @@ impl Observations {
         for mut observation in self.list {
             observation.end(Loss::Expired, downloads, turn);
             if !matches!(reason, Reason::SessionTakenOver | Reason::AdministrativeAction) {
-                let Observation { peer, token, .. } = observation;
-                let header = Header {
-                    kind: Kind::NonConfirmable,
-                    code: code::UNAVAILABLE,
-                    id: turn.shared.peers.next_id(&peer),
-                    token,
-                };
-                turn.fx.send(&peer, &Message::new(header).encode());
+                observation.send_end(code::UNAVAILABLE, turn);
             }
         }
     }

@@ -3,7 +3,7 @@
 use mqtt::Reason;
 
 use super::downloads::{Content, Downloads};
-use super::exchange::{Exchange, Operation, Root};
+use super::exchange::{Exchange, OCTET_STREAM, Operation, Root};
 use super::observation::Observation;
 use super::observations::Observations;
 use super::turn::Turn;
@@ -71,10 +71,9 @@ impl Resources<'_> {
         }
         let access = if exchange.header.code == code::GET { Access::Subscribe } else { Access::Publish };
         let is_value = exchange.resource.root == Root::Ps;
-        if is_value
-            && let Some(code) = exchange
-                .conflict(operation, turn.shared.values.find(self.owner, topic).map(|value| value.format))
-        {
+        let stored =
+            is_value.then(|| turn.shared.values.find(self.owner, topic)).flatten().map(|value| value.format);
+        if is_value && let Some(code) = exchange.conflict(operation, stored) {
             self.authorize(topic, access, turn);
             return Ok(Progress::Asked(Sequel::Refuse(code)));
         }
@@ -86,7 +85,9 @@ impl Resources<'_> {
                 Sequel::Read
             }
             Operation::Observe => {
-                self.observations.register(exchange, self.packet_id, self.downloads, turn)?;
+                // An MQTT message has no format, so its observer may name any.
+                let format = stored.or(exchange.accept).unwrap_or(OCTET_STREAM);
+                self.observations.register(exchange, format, self.packet_id, self.downloads, turn)?;
                 Sequel::Observe
             }
             Operation::Publish => {
@@ -159,7 +160,8 @@ impl Resources<'_> {
     /// The response to a GET: the value under `/ps` while it is fresh, and otherwise no payload.
     fn read(&mut self, exchange: &Exchange, turn: &mut Turn<'_>) -> Progress {
         let Exchange { peer, resource, .. } = exchange;
-        let sequence = self.observations.first_sequence(exchange).filter(|_| exchange.observe == Some(0));
+        let (sequence, format) =
+            self.observations.first_response(exchange).filter(|_| exchange.observe == Some(0)).unzip();
         let mut response = exchange.header.response(code::CONTENT).with_number(CoapOption::Observe, sequence);
         if resource.root == Root::Ps
             && let Some(value) = turn.shared.values.find(self.owner, &resource.topic)
@@ -182,7 +184,7 @@ impl Resources<'_> {
         if exchange.wants_later_block() {
             Progress::Code(code::INCOMPLETE)
         } else {
-            Progress::Response(response)
+            Progress::Response(response.with_number(CoapOption::ContentFormat, format.map(u32::from)))
         }
     }
 

@@ -4,10 +4,10 @@ use std::sync::Weak;
 
 use mqtt::{Now, QoS};
 
-use super::allowance::Allowance;
 use super::budget::{Body, Budget};
 use super::peers::Peers;
 use super::values::Values;
+use crate::allowance::Allowance;
 use crate::coap::duplicates::Duplicates;
 use crate::datagram::Effects;
 use crate::seed::{Random, Seed};

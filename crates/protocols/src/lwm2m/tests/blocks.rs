@@ -65,11 +65,10 @@ fn a_device_without_blocks_gets_one_datagram_or_the_write_fails() {
     let (mut world, text) = (World::with_device(""), TEXT.repeat(60));
     (0..2).for_each(|_| world.write(&text));
     let [first] = world.expect();
-    let [whole, second] = world.send(&first.header.response(BAD_OPTION));
+    let [whole] = world.send(&first.header.response(BAD_OPTION));
     assert_eq!((whole.block(Block1), whole.payload()), (None, text.as_bytes()));
-    for request in [whole, second] {
-        let [] = world.send(&request.header.response(CHANGED));
-    }
+    let [second] = world.send(&whole.header.response(CHANGED));
+    let [] = world.send(&second.header.response(CHANGED));
     assert_eq!(world.reported("/data/code"), ["2.04", "4.08"]);
 }
 
@@ -143,4 +142,50 @@ fn a_short_write_goes_whole_once_if_the_device_finds_its_first_block_malformed()
     assert_eq!((whole.block(Block1), whole.payload()), (None, text.as_bytes()));
     let [] = world.send(&whole.header.response(BAD_REQUEST));
     assert_eq!(world.reported("/data/code"), ["4.00"]);
+}
+
+#[test]
+fn no_request_comes_between_the_blocks_of_an_answer_or_a_notification() {
+    let mut world = World::with_device("");
+    let token = world.observe("/3/0/0");
+    let ([read], []) = (world.command("read", "/3/0/1"), world.command("execute", "/3/0/4"));
+    let [rest] = world.send(&part(content(&read, ""), Block2, 0, TEXT));
+    let [execute] = world.send(&part(content(&rest, ""), Block2, 1, TEXT));
+
+    // The device has begun a notification before the command has arrived, and refuses that.
+    let first = part(world.notification(Confirmable, token, 1), Block2, 0, TEXT);
+    assert_eq!(world.ask(&first).kind, Acknowledgement);
+    let [of_notification] = world.send(&execute.header.response(UNAVAILABLE));
+    let [again] = world.send(&part(content(&of_notification, ""), Block2, 1, TEXT));
+    let [] = world.send(&again.header.response(UNAVAILABLE));
+    assert_eq!(paths(&[rest, execute, of_notification, again]), ["3/0/1", "3/0/4", "3/0/0", "3/0/4"]);
+    assert_eq!(world.reported("/data/code"), ["2.05", "2.05", "5.03"]);
+}
+
+#[test]
+fn an_answer_starts_anew_with_accept_when_its_format_changes() {
+    const SENML: &str = r#"[{"n":"/3/0/9","v":95}]"#;
+    let block = |request: &Message, number, format: u32| {
+        part(content(request, "").with_number(CoapOption::ContentFormat, format), Block2, number, SENML)
+    };
+    for (is_beyond_end, last_format, code) in
+        [(false, 110, "2.05"), (true, 110, "2.05"), (false, 11_542, "4.08")]
+    {
+        let mut world = World::with_device("");
+        let [observe] = world.command("observe", "/3/0");
+        let [second] = world.send(&block(&observe, 0, 110).with_number(Observe, 0));
+        assert_eq!(second.number(CoapOption::Accept), None);
+        world.deliver(&if is_beyond_end {
+            second.header.response(BAD_OPTION)
+        } else {
+            block(&second, 1, 11_542)
+        });
+        while let Some(request) = world.received().pop() {
+            assert_eq!((request.number(CoapOption::Accept), request.number(Observe)), (Some(110), None));
+            let number = request.block(Block2).unwrap().number;
+            world.deliver(&block(&request, number, if number == 0 { 110 } else { last_format }));
+        }
+        assert_eq!(world.uplinks[0].1["msgType"], "observe");
+        assert_eq!(world.reported("/data/code"), [code]);
+    }
 }

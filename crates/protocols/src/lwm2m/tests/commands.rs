@@ -8,16 +8,17 @@ use mqtt::{Properties, Property};
 use super::*;
 
 #[test]
-fn commands_run_side_by_side_below_the_alternate_path() {
+fn commands_go_one_at_a_time_below_the_alternate_path() {
     let mut world = World::with_device("");
     world.post("rd/d", r#"</a/b>;rt="oma.lwm2m",</a/b/3/0>"#);
     assert_eq!(world.reported("/data/objectList"), [json!(["/3/0"])]);
-    let ([first], [second]) = (world.command("read", "/3/0/0"), world.command("read", "/3/0/1"));
+    let ([first], []) = (world.command("read", "/3/0/0"), world.command("read", "/3/0/1"));
+    let [second] = world.send(&content(&first, "Acme"));
     for answer in [content(&second, "X1"), content(&first, "Acme"), content(&second, "X1")] {
         let [] = world.send(&answer);
     }
     assert_eq!(paths(&[first, second]), ["a/b/3/0/0", "a/b/3/0/1"]);
-    assert_eq!(world.reported("/data/content/0/value"), ["X1", "Acme"]);
+    assert_eq!(world.reported("/data/content/0/value"), ["Acme", "X1"]);
     assert!(world.wait(300_000).is_empty() && world.losses.is_empty());
     assert!(world.gateway.last_answer("d", "read", "/3/0/0").is_some());
     let [_] = world.command("read", "/3/0/0");
@@ -54,10 +55,13 @@ fn a_failed_command_is_counted_and_has_no_uplink() {
         let [request] = world.command("read", "/3");
         let [] = world.send(&empty(kind, &request));
     }
-    let [request] = world.command("read", "/1");
+    let [] = world.command("read", "/1");
+    // The device has acknowledged the command before, and has some time to answer that first.
+    assert!(world.wait(29_999).is_empty());
+    let request = world.wait(1).remove(0);
     assert_eq!(world.wait(61_999).iter().map(|copy| copy.header).collect::<Vec<_>>(), [request.header; 4]);
     assert_eq!(take(&mut world.losses), [Loss::Rejected; 2]);
-    for ms in [31_001, 154_000] {
+    for ms in [31_001, 124_000] {
         assert!(world.wait(ms).is_empty());
         assert_eq!(take(&mut world.losses), [Loss::Expired]);
     }
@@ -74,9 +78,16 @@ fn queued_commands_follow_the_next_contact_in_order() {
         }
         assert!(world.wait(3_600_000).is_empty());
         let update = world.request(POST, "rd/d").with_payload(b"</3>");
-        assert_eq!(paths(&world.send::<2>(&update)), ["", "1"]);
+        let [_, first] = world.send(&update);
+        let [] = world.send(&content(&first, ""));
+        assert_eq!((paths(&[first]), world.wait(99).len()), (vec!["1".into()], 0));
+        for (ms, path) in [(1, "2"), (100, "3")] {
+            let requests = world.wait(ms);
+            assert_eq!(paths(&requests), [path]);
+            let [] = world.send(&content(&requests[0], ""));
+        }
         let [] = world.command("read", "/5");
-        assert_eq!([99, 1, 100, 1000].map(|ms| paths(&world.wait(ms)).concat()), ["", "2", "3", ""]);
+        assert!(world.wait(1000).is_empty());
         assert_eq!(world.losses, [Loss::QueueFull]);
     }
 }
@@ -102,7 +113,7 @@ fn a_device_that_falls_asleep_keeps_the_rest_of_its_queue() {
     for number in 0..20 {
         let [] = world.command("read", &number.to_string());
     }
-    for first in ["0", "16"] {
+    for first in ["0", "1"] {
         let update = world.request(POST, "rd/d");
         assert_eq!(paths(&world.send::<2>(&update)), ["", first]);
         world.wait(600_000);
@@ -136,4 +147,55 @@ fn an_empty_ack_may_have_a_token() {
     world.gateway.receive(&world.peer, &ack, world.now, &mut world.fx);
     assert!(world.wait(100_000).is_empty());
     assert_eq!(world.reported("/msgType"), ["ack"]);
+}
+
+#[test]
+fn the_commands_of_a_silent_device_end_within_two_time_outs() {
+    let mut world = World::with_device("");
+    (0..100).for_each(|_| world.write("x"));
+    assert_eq!(world.wait(2 * 93_000).len(), 10);
+    assert_eq!(take(&mut world.losses), [Loss::Expired; 100]);
+
+    // One lost command costs no other.
+    (0..3).for_each(|_| world.write("x"));
+    while world.losses.is_empty() {
+        let second = world.wait(1_000).pop().filter(|_| !world.losses.is_empty());
+        if let Some(second) = second {
+            world.deliver(&second.header.response(CHANGED));
+        }
+    }
+    let [third] = world.expect();
+    let [] = world.send(&third.header.response(CHANGED));
+    assert_eq!((world.losses.len(), world.uplinks.len()), (1, 2));
+}
+
+#[test]
+fn addresses_that_have_not_answered_share_the_allowance_of_their_network() {
+    let mut world = World::new(Lwm2m::default());
+    for port in 1..=300 {
+        world.peer.port = port;
+        world.post(&format!("rd?ep=d{port}&lwm2m=1"), "");
+    }
+    for session in 0..300 {
+        world.session = SessionId(session);
+        (0..3).for_each(|_| world.write(&"x".repeat(1000)));
+    }
+    let (_, ping) = world.fx.sent.last().unwrap().clone();
+    let mut sent = take(&mut world.fx.sent);
+
+    // A real device answers the ping, and needs no allowance from then on.
+    let [0x40, 0, high, low] = ping[..] else { panic!("no ping") };
+    world.gateway.receive(&world.peer, &[0x70, 0, high, low], world.now, &mut world.fx);
+    for _ in 0..3 {
+        let [request] = world.expect();
+        assert_eq!(request.payload().len(), 1000);
+        world.deliver(&request.header.response(CHANGED));
+    }
+    while world.now < Now(60_000) {
+        world.now = world.now.plus(100);
+        world.gateway.expire(world.now, &mut world.fx);
+    }
+    sent.append(&mut world.fx.sent);
+    let bytes: usize = sent.iter().map(|(_, datagram)| datagram.len()).sum();
+    assert!(bytes as u64 <= crate::allowance::BURST_BYTES + 60_000, "{bytes}");
 }

@@ -69,7 +69,7 @@ fn nothing_confirmed_is_lost_or_published_twice() {
         let (token, text) = (world.observe("/3/0/9"), "A value that takes three small blocks.");
         let firmware = text.repeat(500);
         world.write(&firmware);
-        for tick in 1..4000 {
+        for tick in 1..8000 {
             if tick <= MESSAGES {
                 world.publish(&json!({"reqID": tick, "msgType": "read", "data": {"path": "/3/0/0"}}));
                 let notification = world.notification(Confirmable, token, tick);

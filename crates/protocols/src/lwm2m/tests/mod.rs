@@ -2,9 +2,12 @@
 
 mod blocks;
 mod commands;
+mod identities;
 mod lossy;
 mod observations;
 mod registrations;
+mod restarts;
+mod store;
 
 use std::mem::take;
 use std::sync::Arc;
@@ -128,7 +131,12 @@ impl World {
 
     /// Lets the broker finish, and returns the messages that have gone to `peer`.
     fn received(&mut self) -> Vec<Message> {
-        while !self.fx.calls.is_empty() {
+        loop {
+            // The store and the restorations have no input of their own.
+            self.gateway.advance_storage(self.now, &mut self.fx);
+            if self.fx.calls.is_empty() {
+                break;
+            }
             self.step();
         }
         let sent = self.fx.sent.drain(..).filter(|(to, _)| *to == self.peer).map(|(_, datagram)| datagram);
@@ -183,8 +191,8 @@ impl World {
     fn wait(&mut self, ms: u64) -> Vec<Message> {
         let until = self.now.plus(ms);
         while let Some(at) = self.gateway.wake_at().filter(|at| *at <= until) {
-            self.now = at;
-            self.gateway.expire(at, &mut self.fx);
+            self.now = self.now.max(at);
+            self.gateway.expire(self.now, &mut self.fx);
         }
         self.now = until;
         self.received()

@@ -41,8 +41,10 @@ fn a_cancellation_has_the_token_of_its_observation() {
     assert_eq!(world.observe("3/0/9/"), token);
     let [cancel] = world.command("cancel-observe", "/3/0/9");
     assert_eq!((cancel.header.token, cancel.number(Observe)), (token, Some(1)));
-    let renewed = world.observe("/3/0/9");
     let [] = world.send(&empty(Acknowledgement, &cancel));
+    assert_eq!(world.reported("/msgType"), ["ack"]);
+    world.wait(30_000);
+    let renewed = world.observe("/3/0/9");
     for (message, reply) in [
         (world.notification(Confirmable, token, 1), Acknowledgement),
         (world.message(Confirmable, CONTENT, token), Acknowledgement),
@@ -51,7 +53,7 @@ fn a_cancellation_has_the_token_of_its_observation() {
     ] {
         assert_eq!(world.ask(&message).kind, reply);
     }
-    assert_eq!(world.reported("/msgType"), ["ack", "notify", "cancel-observe", "notify"]);
+    assert_eq!(world.reported("/msgType"), ["notify", "cancel-observe", "notify"]);
 }
 
 #[test]
@@ -76,9 +78,14 @@ fn auto_observe_walks_the_object_list_after_two_seconds() {
     {
         let mut world = World::new(Lwm2m { auto_observe, ..Lwm2m::default() });
         world.post("rd?ep=d&lwm2m=1&b=UQ", "</>;ct=110,</1/0>,</3/0>,</19/0>");
-        let requests = [1999, 1, 100, 100].map(|ms| world.wait(ms));
-        assert_eq!(requests.each_ref().map(|it| paths(it).concat()), expected);
-        let [] = world.send(&content(&requests[1][0], "").with_number(Observe, 0));
+        let requests = [1999, 1, 100, 100].map(|ms| {
+            let requests = world.wait(ms);
+            for request in &requests {
+                let [] = world.send(&content(request, "").with_number(Observe, 0));
+            }
+            paths(&requests).concat()
+        });
+        assert_eq!(requests, expected);
         assert_eq!(
             (&world.uplinks[1].1["msgType"], world.uplinks[1].1.get("reqID")),
             (&json!("observe"), None)
@@ -146,4 +153,13 @@ fn a_device_may_begin_to_notify_after_the_request_has_timed_out() {
     let notification = world.notification(Confirmable, request.header.token, 1);
     assert_eq!(world.ask(&notification).kind, Acknowledgement);
     assert_eq!(world.reported("/msgType"), ["notify"]);
+}
+
+#[test]
+fn auto_observe_goes_on_when_a_silent_device_returns() {
+    let mut world = World::new(Lwm2m { auto_observe: AutoObserve::On, ..Lwm2m::default() });
+    world.post("rd?ep=d&lwm2m=1", "</1/0>,</3/0>");
+    assert_eq!(paths(&world.wait(600_000)), ["1/0"; 5]);
+    let update = world.request(POST, "rd/d");
+    assert_eq!(paths(&world.send::<2>(&update)), ["", "3/0"]);
 }

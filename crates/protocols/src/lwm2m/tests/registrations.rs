@@ -80,12 +80,13 @@ fn each_step_of_a_registration_can_be_refused() {
 #[test]
 fn an_update_renews_the_lifetime_and_is_reported_with_an_object_list() {
     let mut world = World::with_device("&lt=10");
-    world.wait(9_999);
+    // A device has half of a short lifetime as tolerance.
+    world.wait(14_999);
     assert_eq!(world.post("rd/d?lt=20&ep=other", ""), CHANGED);
-    world.wait(19_999);
+    world.wait(29_999);
     assert_eq!(world.post("rd/d?b=U", "</4/0>"), CHANGED);
     assert_eq!(world.post("rd/d?lt=x", "</5/0>"), BAD_REQUEST);
-    world.wait(20_000);
+    world.wait(30_000);
     let data =
         json!({"ep": "d", "lt": 20, "lwm2m": "1.0", "b": "U", "alternatePath": "/", "objectList": ["/4/0"]});
     assert_eq!(world.reported(""), [json!({"msgType": "update", "data": data})]);
@@ -122,6 +123,7 @@ fn an_update_moves_a_device_only_within_its_ip_address() {
 fn a_device_with_a_key_keeps_its_topics_at_any_address() {
     let mut world = World::new(Lwm2m { mountpoint: "%a/".into(), ..Lwm2m::default() });
     let plain = world.peer;
+    world.fx.identities.extend([1, 2].map(|association: u32| (association.try_into().unwrap(), "d".into())));
     let secured = |association: u32, key: u64| Peer {
         association: association.try_into().ok(),
         credential: key.try_into().ok(),
@@ -217,9 +219,10 @@ fn two_devices_behind_one_address_may_send_the_same_bytes() {
 fn an_update_with_too_long_a_lifetime_gets_the_maximum() {
     let mut world = World::with_device("&lt=10");
     assert_eq!(world.post("rd/d?lt=99999", ""), CHANGED);
-    world.wait(86_399_999);
+    // The tolerance of a long lifetime is the time for all copies of an update.
+    world.wait(86_492_999);
     assert_eq!(world.post("rd/d", ""), CHANGED);
-    world.wait(86_400_000);
+    world.wait(86_493_000);
     assert_eq!(world.ends, [End::TimedOut]);
 }
 
@@ -236,6 +239,6 @@ fn a_repeated_update_is_refused_after_the_lifetime() {
     let mut world = World::with_device("&lt=60");
     let update = world.request(POST, "rd/d");
     assert_eq!([world.ask(&update).code, world.ask(&update).code], [CHANGED; 2]);
-    world.wait(61_000);
+    world.wait(90_000);
     assert_eq!(world.ask(&update).code, FORBIDDEN);
 }

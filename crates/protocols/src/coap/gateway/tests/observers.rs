@@ -130,7 +130,7 @@ fn forged_observers_in_one_network_share_an_allowance_and_end() {
     world.assert_nothing_remains();
     assert!(
         world.fx.sent.iter().map(|(_, datagram)| datagram.len() as u64).sum::<u64>()
-            <= allowance::BURST_BYTES
+            <= crate::allowance::BURST_BYTES
     );
 }
 
@@ -159,4 +159,48 @@ fn an_ack_with_a_token_releases_the_next_notification() {
     let [high, low] = world.next().header.id.to_be_bytes();
     world.send(&[0x61, EMPTY, high, low, b't']);
     assert_eq!(world.next().payload(), b"2");
+}
+
+#[test]
+fn an_observation_has_one_format_and_obeys_accept() {
+    let mut world = World::new();
+    world.ask(request(PUT, "ps/a").with_number(ContentFormat, 50).with_payload(b"0"));
+    for (uri, accept, format) in
+        [("ps/a", None, 50), ("ps/a", Some(50), 50), ("mqtt/a", None, 42), ("mqtt/a", Some(0), 0)]
+    {
+        assert_eq!(world.ask(observe(uri, 0).with_number(Accept, accept)).format(), Some(format));
+        world.deliver("a", b"1");
+        assert_eq!(world.acknowledged().format(), Some(format));
+        world.ask(observe(uri, 1));
+    }
+    for get in [request(GET, "ps/a"), observe("ps/a", 0), request(GET, ".well-known/core")] {
+        assert_eq!(world.code(get.with_number(Accept, 42)), NOT_ACCEPTABLE);
+    }
+    assert!(world.subscriptions.is_empty());
+    assert_eq!(
+        world.code(request(PUT, "ps/a").with_number(ContentFormat, 50).with_number(Accept, 42)),
+        CHANGED
+    );
+}
+
+#[test]
+fn an_observation_ends_when_its_topic_gets_another_format() {
+    let mut world = World::new();
+    world.ask(request(PUT, "ps/a").with_number(ContentFormat, 50));
+    world.ask(observe("ps/a", 0));
+    assert_eq!([world.code(request(DELETE, "ps/a")), world.code(put("ps/a", b"1"))], [DELETED, CREATED]);
+    world.deliver("a", b"1");
+    assert_eq!((world.next().header.code, world.subscriptions.len()), (NOT_ACCEPTABLE, 0));
+    assert_eq!(world.dropped, [Loss::Rejected]);
+}
+
+#[test]
+fn the_next_notification_waits_for_the_last_copy_of_a_request_for_a_block() {
+    let mut world = World::new();
+    world.ask(observe("mqtt/a", 0));
+    (1..=2).for_each(|byte| world.deliver("a", &[byte; 1500]));
+    world.acknowledged();
+    world.wait(crate::coap::retransmission::TRANSMIT_SPAN_MS + 2_000);
+    let last = world.ask(request(GET, "mqtt/a").with_block(Block2, Block::FIRST.next()));
+    assert_eq!((last.payload(), world.dropped.len()), (&[1; 476][..], 0));
 }

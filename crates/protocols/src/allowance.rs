@@ -22,6 +22,7 @@ pub struct Allowance {
 }
 
 impl Allowance {
+    /// All buckets are full.
     pub fn new(seed: Seed) -> Allowance {
         Allowance { seed, full_at: vec![Now(0); BUCKETS] }
     }

@@ -1,0 +1,203 @@
+//! Keeps the registrations of the LwM2M gateway in the records of the cluster (ADR 0071).
+
+pub mod restorer;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node::Node;
+use node::control::message::RecordCommand;
+use node::registrations::Entry;
+use platform::Clock;
+use protocols::lwm2m::store::{Query, Record, Store, name_in, stable_hash};
+use serde_json::json;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+const FULL_ALARM: &str = "lwm2m_store_full";
+const MISMATCH_ALARM: &str = "lwm2m_identity_mismatch";
+/// Each change writes the whole record to all nodes.
+const RECORD_BYTES_MAX: usize = 256 << 10;
+/// The writes that have not ended, from which on registrations and updates wait. A write counts as its body and `WRITE_BYTES`.
+const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
+const WRITE_BYTES: usize = 512;
+/// A disk that is so far behind gets no further registrations.
+const DISK_BACKLOG_MAX: usize = 64 << 20;
+/// A device waits no longer for a disk that hangs. The other nodes have its record.
+const DISK_WAIT: Duration = Duration::from_secs(5);
+/// A new record ends the alarm if none has been refused for this time.
+const FULL_ALARM_MIN: Duration = Duration::from_secs(60);
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
+
+/// The store of a running gateway.
+pub struct ClusterStore {
+    node: Arc<Node>,
+    bytes_max: usize,
+    writes: VecDeque<Write>,
+    /// The latest version of each record that is being written, and the number of its writes.
+    unwritten: HashMap<String, (Option<Record>, usize)>,
+    unwritten_bytes: usize,
+    /// The earliest time of the next report about a record that is not stored.
+    report_at: Instant,
+    /// The last time at which the store was full, while its alarm is active.
+    full_at: Option<Instant>,
+}
+
+/// A write that has not ended. It is `None` if there was nothing to do.
+type Write = Option<Unfinished>;
+
+struct Unfinished {
+    key: String,
+    bytes: usize,
+    done: oneshot::Receiver<bool>,
+    deadline: Instant,
+}
+
+impl ClusterStore {
+    pub fn new(node: Arc<Node>, bytes_max: usize) -> ClusterStore {
+        ClusterStore {
+            node,
+            bytes_max,
+            writes: VecDeque::new(),
+            unwritten: HashMap::new(),
+            unwritten_bytes: 0,
+            report_at: Instant::now(),
+            full_at: None,
+        }
+    }
+
+    /// Returns the length of the body that a key has now.
+    fn stored_bytes(&self, key: &str) -> Option<usize> {
+        match self.unwritten.get(key) {
+            Some((record, _)) => record.as_ref().map(|record| record.body.len()),
+            None => self.node.shared.registrations.read().find(key).map(|(.., entry)| entry.body.len()),
+        }
+    }
+
+    /// Returns whether a record may be written, and reports it if not.
+    fn admits(&mut self, record: &Record, old_bytes: Option<usize>) -> bool {
+        let (bytes, shared) = (record.body.len(), &self.node.shared);
+        let total = shared.registrations.read().bytes() + self.unwritten_bytes + bytes;
+        let fits = match old_bytes {
+            Some(old) => bytes <= old || total <= self.bytes_max + old,
+            // The last eighth of the store is for records that grow.
+            None => total + WRITE_BYTES <= self.bytes_max - self.bytes_max / 8,
+        };
+        let is_full = !fits || shared.disk.bytes_waiting() > DISK_BACKLOG_MAX;
+        if is_full {
+            self.full_at = Some(Instant::now());
+        } else if old_bytes.is_none() && self.full_at.take_if(|at| at.elapsed() >= FULL_ALARM_MIN).is_some() {
+            self.node.control.deactivate(FULL_ALARM);
+        }
+        if !is_full && bytes <= RECORD_BYTES_MAX {
+            return true;
+        }
+        if self.report_at <= Instant::now() {
+            self.report_at = Instant::now() + REPORT_PAUSE;
+            if is_full {
+                let message = "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind";
+                self.node.control.activate(FULL_ALARM, json!({ "limit": self.bytes_max }), message.into());
+            } else {
+                tracing::warn!(
+                    endpoint = name_in(&record.key),
+                    bytes,
+                    "an LwM2M registration is too large to be stored"
+                );
+            }
+        }
+        false
+    }
+}
+
+impl Store for ClusterStore {
+    fn home(&self) -> u64 {
+        stable_hash(self.node.name.as_bytes())
+    }
+
+    fn find(&self, query: Query<'_>) -> Vec<Record> {
+        let (all, now) = (self.node.shared.registrations.read(), Clock::epoch().0);
+        let record = |(key, written, entry): (&str, u64, Entry<'_>)| {
+            if let Some((latest, _)) = self.unwritten.get(key) {
+                return latest.clone();
+            }
+            let Entry { expires_at, home, address, body } = entry;
+            let left_ms = expires_at.checked_sub(now)?;
+            Some(Record { key: key.into(), left_ms, home, address, written, body: body.into() })
+        };
+        match query {
+            _ if self.bytes_max == 0 => Vec::new(),
+            Query::Key(key) => match self.unwritten.get(key) {
+                Some((latest, _)) => Vec::from_iter(latest.clone()),
+                None => Vec::from_iter(all.find(key).and_then(record)),
+            },
+            Query::Prefix(prefix) => all.with_prefix(prefix.as_bytes()).filter_map(record).collect(),
+            Query::Address(address) => all.at(address).filter_map(record).collect(),
+        }
+    }
+
+    fn write(&mut self, key: String, record: Option<Record>) {
+        let old_bytes = self.stored_bytes(&key);
+        let record = record.filter(|record| self.bytes_max > 0 && self.admits(record, old_bytes));
+        if record.is_none() && old_bytes.is_none() {
+            return self.writes.push_back(None);
+        }
+        let value = record.as_ref().map(|&Record { left_ms, home, address, ref body, .. }| {
+            Entry { expires_at: Clock::epoch().0.saturating_add(left_ms), home, address, body }.encode()
+        });
+        let bytes = WRITE_BYTES + value.as_ref().map_or(0, Vec::len);
+        let done = self.node.control.ask(|reply| RecordCommand::WriteRegistration {
+            key: key.clone().into(),
+            value,
+            reply,
+        });
+        let (latest, count) = self.unwritten.entry(key.clone()).or_default();
+        (*latest, *count) = (record.map(|record| Record { written: u64::MAX, ..record }), *count + 1);
+        self.unwritten_bytes += bytes;
+        self.writes.push_back(Some(Unfinished { key, bytes, done, deadline: Instant::now() + DISK_WAIT }));
+    }
+
+    fn poll_written(&mut self) -> bool {
+        let has_ended = |write: &mut Write| {
+            write.as_mut().is_none_or(|it| {
+                it.done.try_recv() != Err(TryRecvError::Empty) || it.deadline <= Instant::now()
+            })
+        };
+        let Some(write) = self.writes.pop_front_if(has_ended) else { return false };
+        if let Some(Unfinished { key, bytes, .. }) = write {
+            self.unwritten_bytes -= bytes;
+            if let Some((latest, count @ 2..)) = self.unwritten.remove(&key) {
+                self.unwritten.insert(key, (latest, count - 1));
+            }
+        }
+        true
+    }
+
+    fn is_busy(&self) -> bool {
+        self.unwritten_bytes >= UNWRITTEN_BYTES_MAX
+    }
+
+    fn is_new_installation(&self) -> Option<bool> {
+        self.node.shared.registrations.read().is_new_installation()
+    }
+
+    fn report_mismatch(&mut self, endpoint: &str, identity: &str) {
+        let identity = format!("{:.255}", identity.escape_debug().to_string());
+        let message = format!(
+            "The LwM2M device {endpoint} has registered with the DTLS identity {identity}. Set lwm2m.check_identity to on or off"
+        );
+        self.node.control.activate(
+            MISMATCH_ALARM,
+            json!({ "endpoint": endpoint, "identity": identity }),
+            message,
+        );
+    }
+}
+
+impl Drop for ClusterStore {
+    /// The next run of the gateway may have other settings, and raises the alarms again.
+    fn drop(&mut self) {
+        for alarm in [FULL_ALARM, MISMATCH_ALARM] {
+            self.node.control.deactivate(alarm);
+        }
+    }
+}

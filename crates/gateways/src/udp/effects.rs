@@ -1,0 +1,192 @@
+//! The world of a machine on UDP: its sessions, and the ways to its peers.
+
+use std::net::{SocketAddr, UdpSocket};
+
+use config::Zone;
+use config::gateways::Kind;
+use mqtt::{Now, Reason};
+use net::dtls::{AssociationId, Standing};
+use net::tls::identity::Credential;
+use net::udp::Path;
+use protocols::allowance::{Allowance, HEADER_BYTES};
+use protocols::datagram::{Effects, Peer, Proof};
+use protocols::session::{End, Login, Request, SessionId, Sessions};
+
+use super::routes::Routes;
+use super::secure::Secure;
+use super::{Port, proofs};
+use crate::pipes::Pipes;
+
+pub struct UdpEffects {
+    pub pipes: Pipes,
+    pub(super) ports: Vec<Port>,
+    pub routes: Routes,
+    /// For associations that have left the IP address of their handshake.
+    pub allowance: Allowance,
+    pub now: Now,
+    /// The sender of the datagram that the machine handles, and the bytes that it may still get as a stranger.
+    pub stranger: Option<(Peer, usize)>,
+}
+
+impl UdpEffects {
+    pub fn secured(&mut self) -> impl Iterator<Item = &mut Secure> {
+        self.ports.iter_mut().filter_map(|port| port.secure.as_mut())
+    }
+
+    fn association(&mut self, peer: &Peer) -> Option<(&mut Secure, AssociationId)> {
+        let (id, (port, _)) = (peer.association?, self.routes.back_to(peer));
+        Some((self.ports[port].secure.as_mut()?, id))
+    }
+
+    /// The address that a peer has now.
+    fn address(&mut self, peer: &Peer) -> SocketAddr {
+        self.association(peer).and_then(|(secure, id)| secure.server.address(id)).unwrap_or(peer.address())
+    }
+
+    pub fn detach(&mut self, session: SessionId, standing: Standing) {
+        self.secured().for_each(|secure| secure.detach(session, standing));
+    }
+
+    pub fn flush(&mut self, now: Now) {
+        self.ports.iter_mut().for_each(|port| port.flush(now));
+    }
+
+    fn credential(&mut self, peer: &Peer) -> Option<Credential> {
+        self.association(peer).and_then(|(secure, id)| secure.server.credential(id))
+    }
+
+    fn log_in(
+        &mut self,
+        session: SessionId,
+        peer: &Peer,
+        credential: Option<Credential>,
+        login: &Login<'_>,
+    ) -> Result<(), Reason> {
+        // Without its credential the client could choose the names that the listener takes from that.
+        if peer.credential.is_some() && credential.is_none() {
+            return Err(Reason::ServerUnavailable);
+        }
+        let (port, _) = self.routes.back_to(peer);
+        let (listener, address) = (self.ports[port].listener.current(), self.address(peer));
+        self.pipes.open(session, &listener, address, credential.as_ref(), login)?;
+        if let Some((secure, id)) = self.association(peer) {
+            secure.attach(session, id);
+        }
+        Ok(())
+    }
+}
+
+impl AsMut<Pipes> for UdpEffects {
+    fn as_mut(&mut self) -> &mut Pipes {
+        &mut self.pipes
+    }
+}
+
+impl Sessions for UdpEffects {
+    fn zone(&self) -> &Zone {
+        self.pipes.zone()
+    }
+
+    fn request(&mut self, session: SessionId, request: Request<'_>) {
+        self.pipes.request(session, request);
+    }
+
+    fn has_capacity(&mut self, session: SessionId) -> bool {
+        self.pipes.has_capacity(session)
+    }
+
+    fn close(&mut self, session: SessionId, end: End) {
+        self.pipes.close(session, end);
+        self.detach(session, Standing::Known);
+    }
+}
+
+impl Effects for UdpEffects {
+    fn open(&mut self, session: SessionId, peer: &Peer, login: &Login<'_>) -> Result<(), Reason> {
+        let credential = self.credential(peer);
+        self.log_in(session, peer, credential, login)
+    }
+
+    fn reopen(
+        &mut self,
+        session: SessionId,
+        peer: &Peer,
+        proof: Option<&Proof>,
+        login: &Login<'_>,
+    ) -> Result<(), Reason> {
+        self.log_in(session, peer, proof.and_then(proofs::credential_in), login)
+    }
+
+    fn proof(&mut self, peer: &Peer) -> Option<Proof> {
+        self.credential(peer).as_ref().map(proofs::proof_of)
+    }
+
+    fn local_address(&self, peer: &Peer) -> SocketAddr {
+        let (port, path) = self.routes.back_to(peer);
+        let bound = self.ports[port].address;
+        SocketAddr::new(path.local.unwrap_or(bound.ip()), bound.port())
+    }
+
+    fn via(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8> {
+        let suits = |port: &Port| {
+            // A wildcard address of IPv6 also serves IPv4.
+            let reaches = port.address.is_ipv4() == peer.ip.is_ipv4()
+                || (port.address.is_ipv6() && port.address.ip().is_unspecified());
+            port.secure.is_some() == peer.association.is_some() && reaches
+        };
+        let distance = |bound: SocketAddr| {
+            let other_port = bound.port() != local.port();
+            (bound != local, other_port, !bound.ip().is_unspecified(), bound.is_ipv4() != peer.ip.is_ipv4())
+        };
+        let suitable = self.ports.iter().enumerate().filter(|(_, port)| suits(port));
+        let (number, port) = suitable.min_by_key(|(_, port)| distance(port.address))?;
+        // The device expects the address that it has sent to. That may be one of a node that is gone.
+        let is_own = |ip| self.routes.has_local(ip) || UdpSocket::bind((ip, 0)).is_ok();
+        let local = Some(local.ip())
+            .filter(|ip| port.address.ip().is_unspecified() && !ip.is_unspecified() && is_own(*ip));
+        Some(self.routes.peer(number, &Path { remote: peer.address(), local }).via)
+    }
+
+    fn follow(&mut self, session: SessionId, peer: &Peer) {
+        let address = self.address(peer);
+        self.pipes.request(session, Request::Moved(address));
+        // An LwM2M device does not return to its old association. A CoAP client may still have observations there.
+        let is_abandoned = self.ports[0].listener.kind == Kind::Lwm2m;
+        self.detach(session, if is_abandoned { Standing::Stranger } else { Standing::Known });
+        if let Some((secure, id)) = self.association(peer) {
+            secure.attach(session, id);
+            secure.keep(session);
+        }
+    }
+
+    fn send(&mut self, to: &Peer, datagram: &[u8]) {
+        let (port, path) = self.routes.back_to(to);
+        let Port { outbox, socket, secure, .. } = &mut self.ports[port];
+        let Some((secure, id)) = secure.as_mut().zip(to.association) else {
+            return outbox.push(socket, &path, datagram);
+        };
+        // The holder of a key can move its association to a forged address. Only a new handshake proves that (RFC 9146 §6).
+        let unproved = secure.server.address(id).map(|address| address.ip()).filter(|ip| *ip != to.ip);
+        if unproved.is_none_or(|ip| self.allowance.spend(ip, HEADER_BYTES + datagram.len(), self.now)) {
+            secure.server.send(id, datagram);
+        } else {
+            tracing::info!(peer = %to.address(), "a DTLS client has to prove its new address by a handshake");
+            secure.server.end(id);
+        }
+    }
+
+    fn answer(&mut self, datagram: &[u8]) {
+        if let Some((peer, bytes)) = self.stranger.filter(|(_, bytes)| datagram.len() <= *bytes) {
+            self.stranger = Some((peer, bytes - datagram.len()));
+            self.send(&peer, datagram);
+        }
+    }
+
+    fn broadcast(&mut self, datagram: &[u8]) {
+        for port in &self.ports {
+            if let Err(error) = net::udp::broadcast(&port.socket, datagram) {
+                tracing::warn!(listener = %port.listener.current().id, %error, "a broadcast cannot be sent");
+            }
+        }
+    }
+}

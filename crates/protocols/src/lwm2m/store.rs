@@ -1,0 +1,90 @@
+//! The contract between the LwM2M machine and the store of registrations, which all nodes share (ADR 0071).
+
+use std::hash::Hasher;
+use std::net::SocketAddr;
+
+use siphasher::sip::SipHasher13;
+
+/// The length of the tag at the start of a key.
+const TAG_DIGITS: usize = 8;
+
+/// One record for each endpoint name.
+pub trait Store: Send {
+    /// The [`Record::home`] of this node.
+    fn home(&self) -> u64;
+
+    /// Returns the records that have not expired. The writes of this gateway count from their beginning.
+    fn find(&self, query: Query<'_>) -> Vec<Record>;
+
+    /// Begins to replace or remove a record. A full store removes it, and raises an alarm.
+    fn write(&mut self, key: String, record: Option<Record>);
+
+    /// Returns true once for each write that has ended, in their order.
+    fn poll_written(&mut self) -> bool;
+
+    /// Back-pressure: too many writes have not ended.
+    fn is_busy(&self) -> bool;
+
+    /// Returns whether the cluster has begun with release 0.4 or later; `None` while the node cannot tell.
+    fn is_new_installation(&self) -> Option<bool>;
+
+    /// Raises the alarm about a device that has registered under another name than that of its credential.
+    fn report_mismatch(&mut self, endpoint: &str, identity: &str);
+}
+
+/// A selection of records.
+#[derive(Clone, Copy, Debug)]
+pub enum Query<'a> {
+    /// The record with this key.
+    Key(&'a str),
+    /// The records whose keys begin with this text.
+    Prefix(&'a str),
+    /// The records with this [`Record::address`].
+    Address(u32),
+}
+
+/// A stored registration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// The tag of the endpoint name in hexadecimal, and the name.
+    pub key: String,
+    /// The rest of the lifetime.
+    pub left_ms: u64,
+    /// The node that has last heard the device, as the [`stable_hash`] of its name.
+    pub home: u64,
+    /// A hash of the address of a device without DTLS; 0 if it has none.
+    pub address: u32,
+    /// The store sets this. A later write has a higher number.
+    pub written: u64,
+    /// The registration and its observations.
+    pub body: Vec<u8>,
+}
+
+/// Returns the endpoint name in a key.
+pub fn name_in(key: &str) -> &str {
+    key.get(TAG_DIGITS..).unwrap_or_default()
+}
+
+/// A hash that is the same in all nodes and releases.
+pub fn stable_hash(bytes: &[u8]) -> u64 {
+    let mut hasher = SipHasher13::new();
+    hasher.write(bytes);
+    hasher.finish()
+}
+
+/// The part of each token that finds its device on any node.
+pub(super) fn tag_of(name: &str) -> u32 {
+    stable_hash(name.as_bytes()) as u32
+}
+
+pub(super) fn key_of(name: &str) -> String {
+    prefix_of(tag_of(name)) + name
+}
+
+pub(super) fn prefix_of(tag: u32) -> String {
+    format!("{tag:0TAG_DIGITS$x}")
+}
+
+pub(super) fn address_hash(address: SocketAddr) -> u32 {
+    (stable_hash(address.to_string().as_bytes()) as u32).max(1)
+}
