@@ -63,8 +63,9 @@ impl Meter {
         let command = format!(r#"{{"reqID":7,"msgType":"{msg_type}","data":{{"path":"/3/0/9"}}}}"#);
         until("the device gets a command", || {
             sender.publish(&format!("lwm2m/{}/dn", self.name), &command, 1);
-            got = self.receive(|it| it[1] == 1).inspect(|(get, from)| self.answer(get, *from));
-            got.as_ref().is_some_and(|(_, from)| *from == address(node))
+            // An answer to another node would make that the home of the device.
+            got = self.receive(|it| it[1] == 1).filter(|(_, from)| *from == address(node));
+            got.as_ref().inspect(|(get, from)| self.answer(get, *from)).is_some()
         });
         got.unwrap().0[4..12].to_vec()
     }
@@ -124,7 +125,7 @@ fn another_node_stands_in_for_a_lost_one_and_gives_silent_devices_back() {
     until("the node stands in", || has_session(&nodes[1], "silent"));
     nodes[0].start();
     silent.await_command(&nodes[0], "read");
-    eager.await_command(&nodes[1], "read");
+    eager.notifies(&nodes[1], &token);
 }
 
 #[test]

@@ -114,6 +114,7 @@ mod tests {
                 .reader(),
             retained: retained.expect("opens"),
             delayed: Arc::new(Delayed::open(&store, disk.clone(), None).expect("opens")),
+            registrations: Arc::default(),
             access_control: Arc::new(
                 AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules"),
             ),
