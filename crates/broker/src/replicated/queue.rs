@@ -165,9 +165,17 @@ impl Queue {
 
     /// Removes records of a buffer by their sorted marks. The records that they have overtaken become the window.
     pub fn remove_marked(&mut self, marks: &[Mark]) {
-        let mut is_in_window = false;
+        let (mut indexes, mut next) = (Vec::new(), 0);
         for mark in marks {
-            is_in_window |= mark.position < self.handed;
+            if mark.position < self.handed {
+                // The records of a batch often follow each other.
+                let is_next = self.window.get(next).is_some_and(|item| item.position == mark.position);
+                let at = if is_next { next } else { self.count_before(mark.position) };
+                if at >= next && self.window.get(at).is_some_and(|item| item.mark() == *mark) {
+                    indexes.push(at);
+                    next = at + 1;
+                }
+            }
             while self.handed <= mark.position
                 && let Some(item) = self.backlog.pop()
             {
@@ -177,9 +185,7 @@ impl Queue {
                 }
             }
         }
-        if is_in_window {
-            self.retain_in_window(|item| marks.binary_search(&item.mark()).is_err());
-        }
+        self.remove_from_window(&indexes);
     }
 
     /// Keeps messages that stay unacknowledged from stopping the others at the horizon. They move ahead by whole rounds of packet
@@ -285,7 +291,31 @@ impl Contents {
     fn insert(&mut self, item: Item) {
         self.window_bytes += item.bytes();
         self.window_grouped += u32::from(item.group != 0);
+        if self.window.back().is_none_or(|last| last.position <= item.position) {
+            return self.window.push_back(item);
+        }
         self.window.insert(self.window.partition_point(|other| other.position <= item.position), item);
+    }
+
+    /// Removes the items at ascending indexes. The longest stretch without one stays in its place, as a slow lane leaves thousands there.
+    fn remove_from_window(&mut self, indexes: &[usize]) {
+        for at in indexes {
+            self.window_bytes -= self.window[*at].bytes();
+            self.window_grouped -= u32::from(self.window[*at].group != 0);
+        }
+        let len = self.window.len();
+        let stretch = |n: usize| {
+            n.checked_sub(1).map_or(0, |before| indexes[before] + 1)..indexes.get(n).copied().unwrap_or(len)
+        };
+        let longest = (0..=indexes.len()).max_by_key(|n| stretch(*n).len()).unwrap_or(0);
+        for n in (0..longest).rev() {
+            stretch(n).rev().for_each(|at| self.window[at + longest - n] = self.window[at]);
+        }
+        for n in longest + 1..=indexes.len() {
+            stretch(n).for_each(|at| self.window[at - (n - longest)] = self.window[at]);
+        }
+        self.window.truncate(len - (indexes.len() - longest));
+        self.window.drain(..longest);
     }
 
     /// Drops the oldest messages of a backlog that is above its limits, to free capacity for so many new ones and their bytes. Messages
@@ -457,6 +487,33 @@ mod tests {
             push(&mut queue, 5, 1, 10);
             assert_eq!([queue.free_capacity(1, 10, drop), queue.free_capacity(4, 40, drop)], [1, 2]);
             assert!(queue.iter(0).map(|item| item.position).eq([0, 1, 6, 7]));
+        }
+    }
+
+    #[test]
+    fn records_leave_by_their_marks_in_any_order() {
+        let (mut rng, mut queue) = (crate::groups::Rng::new(1), Queue::default());
+        for _ in 0..300 {
+            push(&mut queue, rng.below(60), 1, 1 + rng.below(9) as u32);
+            let (mut rest, odds): (Vec<_>, _) = (queue.iter(0).collect(), 1 + rng.below(20));
+            let mut marks: Vec<_> =
+                rest.extract_if(.., |_| rng.below(odds) == 0).map(|it| it.mark()).collect();
+            // A repeated mark, and one of another history.
+            let stored = rest
+                .first()
+                .and_then(|it| it.stored)
+                .map(|it| Stored { blob: Blob { sum: 1, ..it.blob }, ..it });
+            marks.extend(
+                marks
+                    .first()
+                    .copied()
+                    .into_iter()
+                    .chain(rest.first().map(|it| Item { stored, ..*it }.mark())),
+            );
+            marks.sort_unstable();
+            queue.remove_marked(&marks);
+            assert!(queue.iter(0).eq(rest.iter().copied()));
+            assert_eq!(queue.bytes(), rest.iter().map(Item::bytes).sum());
         }
     }
 

@@ -74,6 +74,22 @@ impl<'a> Requests<'a> {
         self.take_like(number_bytes(frame.len()) + frame.len(), read)
     }
 
+    /// If the last request has the field `message`, takes the next one that differs from it only in that, unless `read` refuses it.
+    pub fn take_message_like<R>(
+        &mut self,
+        message: &[u8],
+        read: impl FnOnce(&'a [u8]) -> Option<R>,
+    ) -> Option<R> {
+        let offset = (self.whole.address_of(message) - self.whole.address_of(self.last)) as usize;
+        let (start, end) =
+            (&self.last[..offset - number_bytes(message.len())], &self.last[offset + message.len()..]);
+        let mut rest = self.rest.strip_prefix(start).filter(|_| start.last() < Some(&0x80))?;
+        let next = codec::take(&mut rest)?;
+        let (rest, result) = (rest.strip_prefix(end)?, read(next)?);
+        self.rest = rest;
+        Some(result)
+    }
+
     fn take_like<T: Deserialize<'a>, R>(
         &mut self,
         field_bytes: usize,
@@ -95,7 +111,27 @@ fn number_bytes(number: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use mqtt::Epoch;
+
     use super::*;
+    use crate::replicated::records::{put_append, put_message};
+    use crate::replicated::request::Change;
+
+    #[test]
+    fn a_run_of_records_ends_at_another_buffer() {
+        let (mut bytes, mut messages) = (Vec::new(), Vec::new());
+        for (id, length) in [("a", 1), ("a", 300), ("a", 0), ("b", 1)] {
+            let mut message = Vec::new();
+            put_message(&mut message, Epoch(1), &[&vec![7; length]]);
+            put_append(&mut bytes, id, &message);
+            messages.push(message);
+        }
+        let mut requests = Requests::new(Written { bytes: &bytes, address: 9 });
+        let Some(Request::Absent("a", Change::Retained { message, .. })) = requests.take() else { panic!() };
+        assert_eq!(requests.take_message_like(message.0, |_| None::<()>), None);
+        assert!(std::iter::from_fn(|| requests.take_message_like(message.0, Some)).eq(&messages[1..3]));
+        assert!(matches!(requests.take(), Some(Request::Absent("b", _))));
+    }
 
     #[test]
     fn the_messages_of_a_run_are_encoded_as_single_ones() {

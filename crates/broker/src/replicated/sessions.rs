@@ -268,11 +268,19 @@ impl Sessions {
             Request::Absent(id, change) => {
                 let is_absent =
                     |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
-                if let Some(slot) = self.table.find(id).filter(is_absent) {
-                    if self.at.own == Some(from) {
-                        self.report_absent(slot, &change);
+                match (self.table.find(id).filter(is_absent), change) {
+                    (Some(slot), Change::Retained { message, options, since: u64::MAX })
+                        if self.table[slot].is_buffer() =>
+                    {
+                        self.append_records(slot, message, options, others)
                     }
-                    self.change(slot, change, others.whole);
+                    (Some(slot), change) => {
+                        if self.at.own == Some(from) {
+                            self.report_absent(slot, &change);
+                        }
+                        self.change(slot, change, others.whole);
+                    }
+                    (None, _) => {}
                 }
             }
             Request::Prepare(terms, subscriptions) => _ = self.prepare(from, terms, subscriptions),

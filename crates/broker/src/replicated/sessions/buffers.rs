@@ -1,13 +1,20 @@
-//! The requests of the nodes that send the records of buffers (ADR 0043).
+//! The records of buffers, and the requests of the nodes that send them (ADR 0043).
+
+use std::iter::{from_fn, once};
 
 use consensus::{NodeKey, codec};
+use mqtt::message::EncodedMessage;
 use serde::{Deserialize, Serialize};
 
 use super::Sessions;
+use crate::replicated::item::{Arrival, Item};
 use crate::replicated::queue::Flow;
-use crate::replicated::request::BufferRequest;
+use crate::replicated::request::{BufferRequest, Checked};
+use crate::replicated::run::Requests;
 use crate::replicated::session::Session;
 
+/// Records that are queued together, at most.
+const RUN_MAX: usize = 256;
 /// The facts of no client begin so, as their second byte is a Boolean. That keeps the session out of all lists.
 const LEASE_TAG: &[u8] = &[0xff, 0xff];
 
@@ -35,6 +42,29 @@ impl Lease {
 impl Sessions {
     pub(in crate::replicated) fn find_buffer(&self, id: &str) -> Option<u32> {
         self.table.find(id).filter(|slot| self.table[*slot].is_buffer())
+    }
+
+    /// Queues a record, and the run of records for the same buffer that follows it.
+    pub(super) fn append_records<'a>(
+        &mut self,
+        slot: u32,
+        Checked(first): Checked<'a>,
+        options: u32,
+        others: &mut Requests<'a>,
+    ) {
+        let Ok(encoded) = EncodedMessage::check(first) else { return };
+        let (proposal, head) = (others.whole, &first[..first.len() - encoded.message().payload.len()]);
+        let read = |next: &'a [u8]| next.starts_with(head).then_some(next);
+        let run = from_fn(|| others.take_message_like(first, read)).take(RUN_MAX - 1);
+        let mut count = 0;
+        self.change_queue(slot, |editor| {
+            for bytes in once(first).chain(run) {
+                let arrival = Arrival::new(proposal.address_of(bytes), bytes, &encoded);
+                editor.publish(&arrival, Item { options, ..Item::default() });
+                count += 1;
+            }
+        });
+        self.spend(count - 1);
     }
 
     pub(super) fn change_buffer(&mut self, from: NodeKey, id: &str, request: BufferRequest<'_>) {

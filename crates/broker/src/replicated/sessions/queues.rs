@@ -132,8 +132,9 @@ impl Sessions {
         if address.is_some() && (had_backlog || queue.backlog.len > 0) {
             self.backlogs.insert(slot);
         }
-        let after = Fill::of(queue);
-        if flow == Flow::Stopped {
+        let (after, is_dense) = (Fill::of(queue), 4 * queue.window.len() > queue.window.capacity());
+        // The window of a buffer grows and shrinks with each report. An exact size would cost two copies of it each time.
+        if flow == Flow::Stopped && !(is_dense && session.is_buffer()) {
             session.shrink_queue();
         }
         session.dropped = session.dropped.saturating_add(dropped as u32);
