@@ -356,6 +356,21 @@ fn equal_messages_arrive_from_a_broker_that_returns_none_and_echoes_are_dropped(
 }
 
 #[test]
+fn with_late_echoes_one_copy_is_dropped_that_comes_long_after_its_acknowledgement() {
+    let (mut node, mut hub) = (new_node(), Node::new());
+    hub.set("zone.external.ignore_loop_deliver", "true");
+    let settings = lines("b", hub.start().mqtt().port(), &format!("{BOTH_WAYS}; late_echoes = true"));
+    reload(node.start(), &settings);
+    let [mut near, mut far] = [&node, &hub].map(|side| subscribed(side.connect("reader"), "both/#"));
+    let mut late = hub.client("late");
+    node.client("writer").publish("both/lamp", "ON", 1);
+    assert_eq!([next(&mut near).text(), next(&mut far).text()], ["ON"; 2]);
+    reaches(&node, "/queue/success", json!(1));
+    ["ON", "OFF", "ON"].into_iter().for_each(|word| late.publish("both/lamp", word, 1));
+    assert_eq!([next(&mut near).text(), next(&mut near).text()], ["OFF", "ON"]);
+}
+
+#[test]
 fn neither_a_bridge_nor_a_source_publishes_to_sys_or_loses_a_delayed_message() {
     let mut node = new_node();
     node.env("EMQX_LOADED_MODULES", "emqx_mod_delayed");

@@ -3,6 +3,7 @@
 
 mod enterprise;
 pub mod example;
+mod hanging;
 mod influxdb;
 #[cfg(feature = "kafka")]
 mod kafka;

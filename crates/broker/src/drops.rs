@@ -99,7 +99,7 @@ reasons! {
     QueueRefuses [durable_refused] = "messages_refused/subscriber_full",
         "of a publisher refused, as the queue of a subscriber is full (mqueue_overflow)";
     BufferFull [durable_refused] = "messages_refused/buffer_full",
-        "of a publisher refused, as the buffer of a sink is full (max_buffer_bytes)";
+        "of a publisher refused, as a sink is at its limit of records (max_buffer_bytes) or of dead letters (max_dead_letter_bytes)";
     Busy [] = "messages_refused/busy", "of the HTTP API refused, as the node is busy";
     PacketTooLarge [] = "messages_refused/max_packet_size", "refused, as a publisher exceeds max_packet_size";
     InvalidTopic [messages_dropped] = "messages_refused/invalid_topic",

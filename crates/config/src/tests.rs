@@ -300,6 +300,21 @@ fn the_largest_packet_that_mqtt_can_express_is_no_limit() {
 }
 
 #[test]
+fn the_web_hook_takes_its_names_of_4_2_also_beside_the_shipped_lines() {
+    let installation = Installation::with("");
+    let older =
+        "web.hook.api.url = http://old\nweb.hook.encode_payload = base64\nweb.hook.ssl.cafile = /ca.pem\n";
+    for (line, expected) in [("http://127.0.0.1:80", "http://old"), ("http://new", "http://new")] {
+        let lines =
+            format!("{older}web.hook.url = {line}\nweb.hook.body.encoding_of_payload_field = plain\n");
+        installation.file("etc/plugins/emqx_web_hook.conf", &lines);
+        let hook = installation.load(&[]).unwrap().web_hook;
+        assert_eq!((hook.url.reveal(), hook.encoding), (expected, crate::PayloadEncoding::Base64));
+        assert!(hook.tls.cacertfile.is_some());
+    }
+}
+
+#[test]
 fn a_line_in_another_encoding_is_refused() {
     let installation = Installation::with("");
     let conf = installation.dir.path().join("etc/emqx.conf");

@@ -28,6 +28,8 @@ const OF_QUERY: [i32; 3] = [9, 13, 73];
 /// Errors that single values or documents cause: `BadValue`, `TypeMismatch`, `ConversionFailure`, `BSONObjectTooLarge`.
 const OF_DATA: [i32; 4] = [2, 14, 241, 10_334];
 
+const TIME_OUT: &str = "no answer in time";
+
 pub struct Options {
     pub servers: MongoServers,
     pub replica_set: Option<String>,
@@ -135,7 +137,20 @@ impl Client {
         concern: WriteConcern,
     ) -> Result<(), Stop> {
         let command = insert::command(collection, documents, concern, self.settings.answer_limit);
-        insert::read(&self.run(command).await.map_err(Stop::Unconfirmed)?, documents.len())
+        match self.run(command).await {
+            Ok(answer) => insert::read(&answer, documents.len()),
+            Err(Fault::NoAnswer(why)) if why.ends_with(TIME_OUT) && Box::pin(self.is_whole()).await => {
+                Err(Stop::TimedOut(why))
+            }
+            Err(fault) => Err(Stop::Unconfirmed(fault)),
+        }
+    }
+
+    /// True if a primary answers. A router also does while one of its shards is away.
+    async fn is_whole(&self) -> bool {
+        let answer = self.run(rawdoc! { "isMaster": 1 }).await.unwrap_or_default();
+        answer.get_bool("ismaster").unwrap_or(false)
+            && !answer.get_str("msg").is_ok_and(|it| it == "isdbgrid")
     }
 
     /// Runs a command on the primary.
@@ -151,7 +166,7 @@ impl Client {
                 (ErrorKind::Command(error), _) => return Err(insert::fault(error.code, &error.message)),
                 (kind, _) => return Err(Fault::NoAnswer(format!("MongoDB: {}", shortened(kind)))),
             },
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => TIME_OUT.to_owned(),
         };
         // The other connections and the monitors of this instance may hang too, and would each need their own time-out.
         let mut current = self.driver.lock();
@@ -198,7 +213,7 @@ impl Client {
                 }
                 (kind, _) => shortened(kind),
             },
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => TIME_OUT.to_owned(),
         };
         Err(Fault::NoAnswer(format!("MongoDB does not answer: {why}")))
     }

@@ -73,6 +73,8 @@ pub enum Confirm {
 pub enum Error {
     /// The server is away or busy, or has refused the login.
     Connection(String),
+    /// A request has got no answer. For a batch this means that the server answers on a new connection.
+    TimedOut(String),
     /// The server has closed the channel because of the exchange or a routing key.
     Channel(String),
     /// At least the largest message is beyond the limit of the server.
@@ -103,7 +105,11 @@ impl Client {
 
     pub async fn check(&self) -> Result<(), String> {
         let answer = self.ask(|connection| async move { connection.ping().await }).await;
-        answer.map_err(|(Error::Connection(why) | Error::Channel(why) | Error::TooLarge(why))| why)
+        answer.map_err(|error| {
+            let (Error::Connection(why) | Error::TimedOut(why) | Error::Channel(why) | Error::TooLarge(why)) =
+                error;
+            why
+        })
     }
 
     /// Publishes the messages in their order, and returns a confirm for each.
@@ -113,11 +119,14 @@ impl Client {
         messages: &[Message<'_>],
     ) -> Result<Vec<Confirm>, Error> {
         let _permit = self.permits.acquire().await;
-        self.ask(|connection| async move {
+        let publishing = self.ask(|connection| async move {
             connection.declare(exchange).await?;
             connection.publish(exchange, messages).await.inspect_err(|_| connection.exchanges.lock().clear())
-        })
-        .await
+        });
+        match publishing.await {
+            Err(Error::TimedOut(why)) if Box::pin(self.check()).await.is_err() => Err(Error::Connection(why)),
+            other => other,
+        }
     }
 
     /// Runs a request within the time limit, which includes that for a new connection.
@@ -127,9 +136,11 @@ impl Client {
     {
         let limit = self.servers[0].limits.answer;
         let end = Instant::now() + limit;
-        let silence = || Error::Connection(format!("RabbitMQ gave no answer within {limit:?}"));
-        let connection =
-            timeout_at(end, self.connection()).await.map_err(|_| silence())?.map_err(Error::Connection)?;
+        let silence = || format!("RabbitMQ gave no answer within {limit:?}");
+        let connection = timeout_at(end, self.connection())
+            .await
+            .unwrap_or_else(|_| Err(silence()))
+            .map_err(Error::Connection)?;
         // A blocked connection stays: it learns when the alarm ends, and a new one would leave another copy of the batch there.
         if connection.amqp.status().blocked() {
             return Err(Error::Connection(BLOCKED.into()));
@@ -139,7 +150,7 @@ impl Client {
             Err(_) if connection.amqp.status().blocked() => Err(Error::Connection(BLOCKED.into())),
             Err(_) => {
                 connection.has_timed_out.store(true, Ordering::Relaxed);
-                Err(silence())
+                Err(Error::TimedOut(silence()))
             }
         }
     }

@@ -8,6 +8,9 @@ use net::tls::outbound::OutboundTls;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+/// Begins the error of [`TimeLimits::answering`].
+pub(crate) const NO_ANSWER: &str = "no answer in";
+
 /// The time limits for a server.
 #[derive(Clone, Copy)]
 pub struct TimeLimits {
@@ -29,9 +32,7 @@ impl TimeLimits {
 
     /// Waits for an answer within its limit.
     pub(crate) async fn answering<T>(self, asking: impl Future<Output = T>) -> Result<T, String> {
-        timeout(self.answer, asking)
-            .await
-            .map_err(|_| format!("no answer in {} s", self.answer.as_secs_f32()))
+        timeout(self.answer, asking).await.map_err(|_| format!("{NO_ANSWER} {} s", self.answer.as_secs_f32()))
     }
 }
 

@@ -49,7 +49,7 @@ pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, LetterLimit, Order, Outcome, Rec
 pub use queue::Queue;
 use queue::{Phase, Shared};
 use replicated::task::ConsumerTask;
-pub use sink::Sink;
+pub use sink::{Probed, Sink};
 use thread::SinksThread;
 pub(crate) use thread::pause_before_waiting;
 
@@ -204,6 +204,14 @@ impl Delivery {
                 (!(is_of_sql && is_unused)).then(|| (queue.name.clone(), metrics))
             })
             .collect()
+    }
+
+    /// The titles of the open queues that have a [`Subject`], by their names.
+    pub fn titles(&self) -> BTreeMap<String, String> {
+        let title =
+            |queue: &Arc<Shared>| Some((queue.name.clone(), queue.setup().options.subject.clone()?.title));
+        let queues = self.0.queues.lock().clone();
+        queues.iter().filter(|queue| queue.is_open()).filter_map(title).collect()
     }
 
     /// Closes all queues, and waits until they have sent or stored their records.

@@ -25,13 +25,15 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use node::{Node, Observation};
+use futures_util::future::join_all;
+use node::{Node, NodeEvent, Observation};
 use parking_lot::Mutex;
 use rules::{Fault, Statement};
 use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 
 use crate::definition::{Resource, Rule};
 use crate::delivery::{Delivery, Queue};
@@ -63,6 +65,18 @@ pub struct Engine {
     observation: tokio::sync::Mutex<Option<Observation<Runner>>>,
     running: Mutex<Running>,
     has_changed: Notify,
+    /// The node has lost its data since the last list of rules.
+    was_wiped: Arc<AtomicBool>,
+    /// Ends when the buffers of the former cluster's rules are deleted, with the number of their records.
+    leftovers: Mutex<Option<JoinHandle<u64>>>,
+}
+
+/// The reason for which rules may be missing from a new list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    ByOperator,
+    /// The node has left its cluster, or has joined one.
+    WithCluster,
 }
 
 #[derive(Default)]
@@ -88,7 +102,11 @@ impl Engine {
             observation: Default::default(),
             running: Mutex::default(),
             has_changed: Notify::new(),
+            was_wiped: Arc::default(),
+            leftovers: Mutex::default(),
         });
+        let was_wiped = engine.was_wiped.clone();
+        node.watch(move |event| _ = was_wiped.fetch_or(matches!(event, NodeEvent::Wiped), Ordering::Relaxed));
         tokio::task::spawn_local(engine.clone().maintain());
         engine
     }
@@ -102,7 +120,22 @@ impl Engine {
     /// Replaces all rules and resources, and returns when the shards use them. Unchanged ones go on untouched. A disabled rule still
     /// sends the records that wait, and so do all rules while the plugin is unloaded.
     pub async fn apply(&self, rules: Vec<Rule>, resources: Vec<Resource>) {
-        self.change(|_| (rules, resources)).await;
+        let was_wiped = self.was_wiped.swap(false, Ordering::Relaxed);
+        let removal = if was_wiped { Removal::WithCluster } else { Removal::ByOperator };
+        self.change(removal, |_| (rules, resources)).await;
+    }
+
+    /// Waits until the rules that the node has lost with its cluster have sent their last records, and returns the number of the rest.
+    pub async fn records_lost_with_cluster(&self) -> u64 {
+        let Some(deletion) = self.leftovers.lock().take() else { return 0 };
+        deletion.await.unwrap_or(0)
+    }
+
+    /// The number of records that wait in the memory or on the disk of this node alone.
+    pub fn own_records(&self) -> u64 {
+        let rules: Vec<_> = self.running.lock().rules.values().cloned().collect();
+        let queues = rules.iter().flat_map(|rule| rule.all_actions()).flat_map(|action| &action.queue);
+        queues.filter(|queue| queue.buffer().is_none()).map(|queue| queue.metrics().queued).sum()
     }
 
     /// Deletes the buffers in the Raft log of all actions of a rule but the `kept` ones. Only an operator's request may cause this: a node
@@ -203,7 +236,7 @@ impl Engine {
     }
 
     async fn reopen(&self, id: &str) {
-        self.change(|Running { rules, resources }| {
+        self.change(Removal::ByOperator, |Running { rules, resources }| {
             let all = resources.values().map(|resource| resource.definition.clone()).collect();
             resources.remove(id);
             (rules.values().map(|rule| rule.definition.clone()).collect(), all)
@@ -211,7 +244,11 @@ impl Engine {
         .await;
     }
 
-    async fn change(&self, wanted: impl FnOnce(&mut Running) -> (Vec<Rule>, Vec<Resource>)) {
+    async fn change(
+        &self,
+        removal: Removal,
+        wanted: impl FnOnce(&mut Running) -> (Vec<Rule>, Vec<Resource>),
+    ) {
         let mut observation = self.observation.lock().await;
         let (retired, set) = {
             let running = &mut *self.running.lock();
@@ -230,10 +267,15 @@ impl Engine {
         }
         self.node.query(|_| ()).await;
         // A queue that a new version of its action has taken over ignores this.
-        retired
+        let queues = retired
             .iter()
-            .flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql))
-            .for_each(|queue| queue.delete());
+            .flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql));
+        if removal == Removal::ByOperator {
+            return queues.for_each(|queue| queue.delete());
+        }
+        let deletions: Vec<_> = queues.map(|queue| queue.drain_and_delete()).collect();
+        *self.leftovers.lock() = (!deletions.is_empty())
+            .then(|| self.delivery.spawn(async { join_all(deletions).await.into_iter().sum::<u64>() }));
     }
 
     /// Returns the ids of the resources that are new, changed or gone.

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::catalog::{self, ACTION_TYPES};
 use crate::component::{ActionType, Behaviour};
-use crate::definition::{Action, Resource};
+use crate::definition::{Action, Resource, Rule};
 use crate::form::{Field, Kind, Params};
 use crate::former::{self, Fate};
 use crate::sinks::http;
@@ -77,6 +77,26 @@ pub fn of_resource(resource: &Resource) -> Vec<String> {
     }
     found.extend(placeholders::of_resource(kind.fields, &resource.config));
     limited(found)
+}
+
+/// Returns the warnings about values of a changed resource that the actions of its rules do not take, as they have their own.
+pub fn of_change<'a>(
+    rules: impl Iterator<Item = &'a Rule>,
+    earlier: &Resource,
+    changed: &Resource,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    let general = of_resource(changed);
+    for rule in rules {
+        for action in rule.all_actions().filter(|action| action.resource() == Some(&changed.id)) {
+            let Ok(kind) = catalog::action_type(&action.name) else { continue };
+            let [before, now] =
+                [earlier, changed].map(|it| former::apply(kind, &action.params, &it.config).1);
+            let new = now.iter().filter(|text| !before.contains(text) && !general.contains(text));
+            all.extend(new.map(|text| format!("rule {}: {text}", rule.id)));
+        }
+    }
+    limited(all)
 }
 
 /// Returns the names in the parameters of an action or a resource that have no effect.

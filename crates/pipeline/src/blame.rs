@@ -1,4 +1,4 @@
-//! Decides whether a record that fails alone is the cause of its failures (ADR 0066).
+//! Decides whether a record that fails alone is the cause of its failures (ADR 0066, 0074).
 //!
 //! A failure is *confirmed* if the receiver has shown that it works since the failure before: by a probe, or by taking another record.
 
@@ -8,9 +8,12 @@ use mqtt::Now;
 
 use crate::health::{Health, History};
 use crate::record::order_key;
+use crate::stall::Stall;
 
 /// A record that has failed for so long is bad. An attempt that would end later is not made.
 pub(crate) const PATIENCE_MS: u64 = 20_000;
+/// An attempt that fails after so long has probably timed out.
+pub(crate) const SLOW_MS: u64 = 1_000;
 const CONFIRMED_MIN: u32 = 2;
 /// A key is known for its bad records for so long after the last one.
 const KNOWN_MS: u64 = 60_000;
@@ -40,6 +43,8 @@ struct KnownKey {
     /// The hash of the last cause, and the history at that time.
     cause: u64,
     history: History,
+    /// As in [`Suspicion`].
+    is_proven: bool,
 }
 
 /// The evidence against one record.
@@ -52,6 +57,23 @@ pub(crate) struct Suspicion {
     failed_at: Now,
     failures: u32,
     confirmed: u32,
+    /// The receiver has written another record between two failures of this key. So these are no sign of an outage.
+    is_proven: bool,
+}
+
+impl Suspicion {
+    fn new(&Failure { number, sent, now, .. }: &Failure<'_>, history: History) -> Box<Suspicion> {
+        let (failures, confirmed, is_proven) = Default::default();
+        Box::new(Suspicion { number, since: sent, history, failed_at: now, failures, confirmed, is_proven })
+    }
+}
+
+/// The evidence that the receiver works.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sign {
+    None,
+    Answers,
+    Writes,
 }
 
 /// The failed attempt of one record.
@@ -63,6 +85,10 @@ pub(crate) struct Failure<'a> {
     pub is_blocked: bool,
     /// The record is not given up, whatever the evidence.
     pub is_spared: bool,
+    /// The records of its key behind it.
+    pub waiting: usize,
+    /// No further key waits outside the buffer or window.
+    pub has_room: bool,
     pub sent: Now,
     pub now: Now,
     pub patience_ms: u64,
@@ -72,6 +98,8 @@ pub(crate) enum Verdict {
     Bad,
     /// The record is repeated after the usual back-off.
     Open,
+    /// The same, but first the records behind it are tried.
+    Scan,
     /// Its key is known, so it is repeated at this time.
     RepeatAt(Now),
 }
@@ -86,59 +114,83 @@ impl Blame {
     ) -> Verdict {
         let &Failure { number, key, is_blocked, sent, now, patience_ms, .. } = failure;
         let (cause, doubt) = (order_key(failure.cause.as_bytes()), health.in_doubt_since());
-        let bad_before = self
+        let (bad_before, was_proven) = self
             .keys
             .get(&key)
             .filter(|it| now < it.until && doubt.is_none() && health.is_reliable_since(it.history))
             .filter(|it| !is_blocked || it.cause == cause)
-            .map_or(0, |it| it.bad);
+            .map_or((0, false), |it| (it.bad, it.is_proven));
         let needs_probe = !is_blocked || bad_before > 0;
-        let works_since =
-            |time| health.has_delivered_since(time) || (needs_probe && health.has_passed_since(time));
+        let sign_since = |time| {
+            if health.has_delivered_since(time) || (needs_probe && health.has_written_since(time)) {
+                Sign::Writes
+            } else if needs_probe && health.has_passed_since(time) {
+                Sign::Answers
+            } else {
+                Sign::None
+            }
+        };
 
         let earlier = suspicion.take().filter(|it| {
             it.number == number
                 && health.is_reliable_since(it.history)
                 && !health.was_sick_since(it.failed_at)
         });
-        let is_confirmed = earlier.as_ref().is_some_and(|it| works_since(it.failed_at));
-        let new = Suspicion {
-            number,
-            since: sent,
-            history: health.history,
-            failed_at: now,
-            failures: 0,
-            confirmed: 0,
-        };
-        let mut evidence = earlier.unwrap_or_else(|| Box::new(new));
+        let sign = earlier.as_ref().map_or(Sign::None, |it| sign_since(it.failed_at));
+        let recent_sign = sign_since(Now(sent.0.saturating_sub(MOMENT_MS)));
+        let has_answered = earlier.as_ref().is_some_and(|it| health.has_passed_since(it.failed_at));
+        let mut evidence = earlier.unwrap_or_else(|| Suspicion::new(failure, health.history));
         evidence.failed_at = now;
         evidence.failures = evidence.failures.saturating_add(1);
-        evidence.confirmed = evidence.confirmed.saturating_add(u32::from(is_confirmed));
+        evidence.confirmed = evidence.confirmed.saturating_add(u32::from(sign > Sign::None));
+        evidence.is_proven |= was_proven || sign == Sign::Writes;
+
+        let stall = health.stall.get_or_insert_with(|| Stall::new(now));
+        (stall.is_slow, stall.has_room) = (now.since(sent) >= SLOW_MS, failure.has_room);
+        if !evidence.is_proven {
+            stall.add(key, bad_before as usize + 1 + failure.waiting);
+        }
+        let sign_min = if stall.looks_like_outage() { Sign::Writes } else { Sign::Answers };
+        // A lock or a standby may end its wait during a scan, which would condemn a good record.
+        let may_scan = failure.waiting > 0 && !(is_blocked && stall.is_slow);
+        let is_scan_due = may_scan && now >= stall.scan_at;
 
         // A receiver in doubt loses fewer and fewer records, as each one waits as long as all before it.
         let patience_ms = doubt.map_or(0, |doubt| evidence.since.since(doubt)).max(patience_ms);
-        let is_overdue = now.since(evidence.since) + now.since(sent) >= patience_ms;
-        let is_proven = is_confirmed
-            && ((is_overdue && evidence.confirmed >= CONFIRMED_MIN)
+        let age_ms = now.since(evidence.since) + now.since(sent);
+        let is_confirmed = sign >= sign_min
+            && ((age_ms >= patience_ms && evidence.confirmed >= CONFIRMED_MIN)
                 || (bad_before > 0 && evidence.confirmed >= QUICK_CONFIRMED));
-        let is_habit = bad_before >= HABIT_FROM
-            && !health.is_down()
-            && works_since(Now(sent.0.saturating_sub(MOMENT_MS)));
-        let is_bad = (is_proven || is_habit) && !failure.is_spared;
+        let is_habit = bad_before >= HABIT_FROM && !health.is_down() && recent_sign >= sign_min;
+        let is_bad = (is_confirmed || is_habit) && !failure.is_spared;
         let is_quick = !is_bad && bad_before > 0 && evidence.failures <= QUICK_CONFIRMED;
 
-        if needs_probe {
-            health.want_probe(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, now);
+        if needs_probe || (may_scan && 2 * age_ms >= patience_ms) {
+            health.want_probe(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, !needs_probe, now);
         }
         if !is_bad {
             *suspicion = Some(evidence);
-            return if is_quick { Verdict::RepeatAt(now.plus(QUICK_MS)) } else { Verdict::Open };
+            let scans = is_scan_due && age_ms >= patience_ms && has_answered && sign < Sign::Writes;
+            return match is_quick {
+                true => Verdict::RepeatAt(now.plus(QUICK_MS)),
+                false if scans => Verdict::Scan,
+                false => Verdict::Open,
+            };
         }
         health.note_bad_record(evidence.since, bad_before == 0);
         if let Some(known) = self.remember(key, now) {
             (known.bad, known.cause, known.history) = (bad_before.saturating_add(1), cause, health.history);
+            known.is_proven = evidence.is_proven;
         }
         Verdict::Bad
+    }
+
+    /// The receiver has refused a record of this key, and has taken a later one.
+    pub fn note_proof(&mut self, key: u64, cause: &str, health: &Health, now: Now) {
+        if let Some(known) = self.remember(key, now) {
+            (known.bad, known.cause) = (known.bad.saturating_add(1), order_key(cause.as_bytes()));
+            (known.history, known.is_proven) = (health.history, true);
+        }
     }
 
     /// The receiver has rejected a batch for a record of this key.

@@ -2,6 +2,9 @@
 
 use mqtt::Now;
 
+use crate::record::Outcome;
+use crate::stall::Stall;
+
 const BACK_OFF_MS_MIN: u64 = 100;
 const BACK_OFF_MS_MAX: u64 = 5_000;
 /// So many streams in a row that begin to fail are an outage. Repeated failures do not count: they may be those of bad records.
@@ -30,6 +33,7 @@ pub(crate) struct Health {
     delivered_at: Option<Now>,
     probes: Probes,
     drought: Option<Drought>,
+    pub stall: Option<Stall>,
     random: u64,
 }
 
@@ -58,9 +62,13 @@ struct Probes {
     /// The time for the next one, and the latest failure that asks for it.
     wanted: Option<(Now, Now)>,
     is_running: bool,
+    /// The latest failure was that of a blocked record, so a passed probe does not end an outage.
+    is_for_blocked: bool,
     last: Now,
     /// `None` if a later one has failed.
     passed_at: Option<Now>,
+    /// That one has written a record on trial.
+    has_written: bool,
     failed_at: Option<Now>,
 }
 
@@ -124,7 +132,7 @@ impl Health {
     pub fn note_delivery(&mut self, sent: Now) {
         self.note_answer();
         self.history.delivered += 1;
-        (self.delivered_at, self.drought) = (self.delivered_at.max(Some(sent)), None);
+        (self.delivered_at, self.drought, self.stall) = (self.delivered_at.max(Some(sent)), None, None);
         self.probes.wanted.take_if(|(_, failure)| *failure <= sent);
     }
 
@@ -151,6 +159,13 @@ impl Health {
 
     fn trusts_probes(&self, now: Now) -> bool {
         self.in_doubt_since().is_none_or(|since| now.since(since) < FIRST_WAVE_MS)
+            && !self.has_long_stall(now)
+    }
+
+    /// True if the receiver has only answered its probes for a long time, and the failures look like an outage.
+    fn has_long_stall(&self, now: Now) -> bool {
+        let is_long = |stall: &Stall| stall.looks_like_outage() && now.since(stall.since) >= FIRST_WAVE_MS;
+        !self.probes.has_written && self.stall.as_ref().is_some_and(is_long)
     }
 
     fn begin_outage(&mut self) {
@@ -178,7 +193,8 @@ impl Health {
     }
 
     /// Asks for a probe after a failure, at least `interval_ms` after the last one. A delivery in the meantime makes it needless.
-    pub fn want_probe(&mut self, interval_ms: u64, now: Now) {
+    pub fn want_probe(&mut self, interval_ms: u64, is_for_blocked: bool, now: Now) {
+        self.probes.is_for_blocked = is_for_blocked;
         let at = now.plus(interval_ms / 5).max(self.probes.last.plus(interval_ms));
         self.probes.wanted = Some((self.probes.wanted.map_or(at, |(earlier, _)| earlier.min(at)), now));
     }
@@ -191,15 +207,20 @@ impl Health {
         (self.probes.wanted, self.probes.is_running, self.probes.last) = (None, true, now);
     }
 
-    pub fn end_probe(&mut self, has_passed: bool, now: Now) {
-        let began = Some(self.probes.last);
+    /// See [`crate::Batch::is_probe`].
+    pub fn end_probe(&mut self, outcome: Option<&Outcome>, now: Now) {
+        self.probes.has_written = outcome == Some(&Outcome::Delivered);
+        let (began, has_passed) =
+            (Some(self.probes.last), self.probes.has_written || outcome == Some(&Outcome::Skipped));
         (self.probes.is_running, self.probes.passed_at) = (false, began.filter(|_| has_passed));
         if !has_passed {
             self.probes.failed_at = began;
             if self.delivered_at < began {
                 self.begin_outage();
             }
-        } else if self.trusts_probes(now) {
+        } else if self.has_long_stall(now) {
+            self.begin_outage();
+        } else if self.trusts_probes(now) && !self.probes.is_for_blocked {
             (self.new_failures, self.outage) = (0, None);
         }
     }
@@ -210,6 +231,10 @@ impl Health {
 
     pub fn has_passed_since(&self, time: Now) -> bool {
         self.probes.passed_at >= Some(time)
+    }
+
+    pub fn has_written_since(&self, time: Now) -> bool {
+        self.probes.has_written && self.has_passed_since(time)
     }
 
     pub fn was_sick_since(&self, time: Now) -> bool {

@@ -1,4 +1,4 @@
-//! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039, 0066).
+//! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039, 0066, 0074).
 //!
 //! Its driver pushes records, calls [`Pipeline::advance`], sends the batches of the [`Effects`], and returns each batch with its outcomes.
 //! A [`Consumer`] is such a driver for the records of a buffer in the Raft log, and is a pure machine too.
@@ -14,6 +14,7 @@ mod machine;
 mod options;
 mod overflow;
 mod record;
+mod stall;
 mod stats;
 mod streams;
 #[cfg(test)]

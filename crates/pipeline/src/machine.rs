@@ -1,6 +1,7 @@
 //! The steps of a record: buffer, batch, attempt, and its end.
 
 mod outcomes;
+mod scan;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,7 @@ use crate::record::{Record, Time};
 use crate::stats::Stats;
 use crate::streams::{Phase, STREAM_BYTES, Stream, StreamId, Streams};
 use crate::turns::{Traffic, Turns};
+use scan::Scan;
 
 /// Only a batch of one record has more data.
 const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -41,6 +43,7 @@ pub struct Pipeline {
     weight: u64,
     /// The number of the record that an operator has given up.
     skipped: Option<u64>,
+    scan: Option<Scan>,
     health: Health,
     blame: Blame,
     dead: DeadLetters,
@@ -67,7 +70,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// A batch without records asks whether the receiver could take a good record now. [`crate::Outcome::Delivered`] means yes.
+    /// A batch without records asks whether the receiver could take a good record now. [`crate::Outcome::Delivered`] means that it
+    /// has taken one on trial, and [`crate::Outcome::Skipped`] that it only answers.
     pub fn is_probe(&self) -> bool {
         self.records.is_empty()
     }
@@ -96,6 +100,7 @@ impl Pipeline {
             count: 0,
             weight: 0,
             skipped: None,
+            scan: None,
             health: Health::new(seed),
             blame: Blame::default(),
             dead: DeadLetters::default(),
@@ -158,6 +163,7 @@ impl Pipeline {
         self.reject_skipped(time, out);
         self.blame.sweep(time.now);
         self.take_turns(time, out);
+        out.batches.extend(self.continue_scan(time));
         if let Some(limits) = self.next_limits.take_if(|_| self.flights.is_empty()) {
             self.limits = limits;
             let mut old = std::mem::take(&mut self.streams);
@@ -299,11 +305,23 @@ impl Pipeline {
                 .is_some()
             {}
         }
+        self.launch(first, numbers, records, is_retry, time)
+    }
+
+    /// Gives records a free slot. `first` is the stream of the first one.
+    fn launch(
+        &mut self,
+        first: StreamId,
+        numbers: Vec<u64>,
+        records: Vec<Record>,
+        is_retry: bool,
+        time: Time,
+    ) -> Batch {
         let free_slot = |from| {
             (from..).zip(self.flights.range(from..)).take_while(|(free, (busy, _))| free == *busy).count()
                 + from
         };
-        let (lane, slot) = match (order, first) {
+        let (lane, slot) = match (self.limits.order, first) {
             (Order::ByLane, StreamId::Main(lane)) => (lane as usize, lane as usize),
             (Order::ByLane, StreamId::Parked(_)) => {
                 (self.limits.lane_of(&records[0]), free_slot(self.limits.lanes))
@@ -414,7 +432,7 @@ impl Pipeline {
             records.push(record);
         }
         self.turns.rewind();
-        self.skipped = None;
+        (self.skipped, self.scan) = (None, None);
         self.count -= records.len() as u64;
         self.weight -= records.iter().map(Record::weight).sum::<u64>();
         records

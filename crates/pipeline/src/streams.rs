@@ -187,13 +187,21 @@ impl Stream {
         }
     }
 
+    /// Takes the record that follows the one with this number.
+    pub fn take_behind(&mut self, number: u64) -> Option<(u64, Record)> {
+        let taken = self.waiting.remove(self.waiting.partition_point(|other| other.0 <= number));
+        taken.inspect(|(_, record)| self.discount(record))
+    }
+
     pub fn pop(&mut self) -> Option<(u64, Record)> {
         if self.waiting.capacity() > 3 * self.waiting.len() {
             self.waiting.shrink_to(self.waiting.len() * 3 / 2);
         }
-        self.waiting.pop_front().inspect(|(_, record)| {
-            self.data_bytes -= record.data.len();
-            self.weight -= record.weight();
-        })
+        self.waiting.pop_front().inspect(|(_, record)| self.discount(record))
+    }
+
+    fn discount(&mut self, record: &Record) {
+        self.data_bytes -= record.data.len();
+        self.weight -= record.weight();
     }
 }

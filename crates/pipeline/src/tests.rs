@@ -113,14 +113,19 @@ fn a_blocked_record_is_rejected_only_while_others_succeed() {
     let mut rig = Rig::new(Order::ByKey, OPTIONS);
     let answer = |batch: &str| if batch == "!" { Outcome::Blocked("404".into()) } else { Outcome::Delivered };
     rig.push(1, "!");
-    rig.push(1, "behind");
+    rig.push(1, "!");
     rig.run(600_000, answer);
     assert_eq!(rig.machine.queued(), 2);
     for _ in 0..15 {
         rig.push(2, "other");
         assert!(rig.run(1_000, answer).concat().contains("other"));
     }
-    assert_eq!((rig.machine.queued(), rig.machine.dead_letters().len()), (0, 1));
+    assert_eq!((rig.machine.queued(), rig.machine.dead_letters().len()), (0, 2));
+    rig.run(100_000, answer);
+    rig.push(1, "!");
+    rig.push(1, "behind");
+    rig.run(30_000, answer);
+    assert_eq!((rig.machine.queued(), rig.machine.dead_letters().len()), (0, 3));
 }
 
 #[test]

@@ -53,13 +53,13 @@ await step("a rule writes to PostgreSQL, and its buffer shows a backlog and a de
     const oven = await connect(b, ODD);
     for (const payload of ["21", "it's hot"]) await oven.publishAsync("sensors/7", payload, { qos: 1 });
     await open("rules/buffers");
-    await row("readings/", "failing", '"messages" does not exist').waitFor();
+    await row("of rule readings", "failing", '"messages" does not exist').waitFor();
     await looksRight("sink buffers");
 
     // The statement that the form suggests fits this table.
     await sql("CREATE TABLE messages (clientid text, topic text, payload text CONSTRAINT short CHECK (length(payload) < 5)); GRANT INSERT ON messages TO broker");
     await until(async () => (await get("rules/readings/dead_letters")).length > 0);
-    await row("readings/").getByRole("link", { name: "readings/" }).click();
+    await row("of rule readings").getByRole("link", { name: "action 1 (Data to PostgreSQL, plant-db) of rule readings" }).click();
     await click("Show", row("check constraint", "Show"));
     await dialog.getByText("it's hot").first().waitFor();
     await picture("sink dead letter");

@@ -90,6 +90,27 @@ fn each_node_refuses_the_key_that_has_filled_the_dead_letters() {
     }
 }
 
+#[test]
+fn any_node_skips_the_oldest_record_of_the_cluster() {
+    let nodes = patient(2);
+    let receiver = posting(&nodes[0], 503, json!({}));
+    for (count, delivery) in [(1, "at_least_once"), (2, "at_least_once"), (3, "best_effort")] {
+        data(&nodes[0], "PUT rules/r", json!({"actions": rule(json!({"delivery": delivery}))["actions"]}));
+        let retried = total(&nodes[0], "retried").as_u64();
+        nodes[0].client("device").publish("t", &count.to_string(), 1);
+        until("an attempt has failed", || total(&nodes[0], "retried").as_u64() > retried);
+        if delivery == "best_effort" {
+            nodes[1].client("other").publish("t", "younger", 1);
+            becomes(json!(2), || total(&nodes[0], "queued"));
+        }
+        // One of the first two turns asks the node that does not have the lease.
+        assert_eq!(data(&nodes[count % 2], "POST rules/r/dead_letters/skip", Value::Null)["count"], 1);
+        becomes(json!(count), || total(&nodes[0], "dead_letters"));
+    }
+    receiver.answer_with(200);
+    becomes(json!(["younger"]), || taken(&receiver, ""));
+}
+
 fn set_statement(node: &Node, sql: &str, params: Value) {
     data(node, "PUT rules/r", json!({"rawsql": sql, "actions": rule(params)["actions"]}));
 }

@@ -67,6 +67,12 @@ fn the_answer_500_makes_a_dead_letter_and_those_that_concern_all_records_make_no
         device.publish(&id, "reading", 1);
         (id, receiver)
     });
+    let [outage, unknown] = [("outage", 500), ("unknown", 404)]
+        .map(|(id, status)| refused_with(&node, id, status, "best_effort"));
+    for mut client in ["a", "b"].map(|id| node.client(id)) {
+        (0..5).for_each(|_| client.publish("outage", "reading", 1));
+    }
+    ["reading", "welcome"].into_iter().for_each(|payload| device.publish("unknown", payload, 1));
     let hook = Receiver::start();
     hook.answer_with(500);
     load(&node, &hook.url, "message.publish", "web.hook.request_timeout = 60s");
@@ -74,6 +80,13 @@ fn the_answer_500_makes_a_dead_letter_and_those_that_concern_all_records_make_no
 
     gives_up_a_record(&node, "r500");
     until("the event is a dead letter", || get(&node, "web_hook")[0]["dead_letters"] == 1);
+    gives_up_a_record(&node, "unknown");
+    assert_eq!(unknown.accepted(), ["welcome"]);
+    keeps_its_records(&node, "outage");
+    // The first request of a healthy device shows that the server works.
+    device.publish("outage", "welcome", 1);
+    outage.gets(&["200 POST", "welcome"]);
+    gives_up_a_record(&node, "outage");
     for (id, receiver) in &waiting {
         keeps_its_records(&node, id);
         receiver.answer_with(200);

@@ -73,3 +73,24 @@ fn answers_and_commands_name_input_without_an_effect() {
         );
     }
 }
+
+#[test]
+fn a_method_of_the_action_wins_over_that_of_its_resource_with_a_warning() {
+    let (node, web) = (started(), Receiver::start());
+    let config = |method| json!({"url": web.url, "method": method});
+    data(&node, "POST resources", json!({"id": "web", "type": "web_hook", "config": config("PUT")}));
+    let actions = [json!({"path": "/own", "method": "POST"}), json!({"path": "/taken"})].map(|mut params| {
+        params["$resource"] = "web".into();
+        json!({"name": "data_to_webserver", "params": params})
+    });
+    let rule = json!({"id": "r", "rawsql": "SELECT * FROM t", "actions": actions});
+    has(
+        &data(&node, "POST rules", rule)["warnings"],
+        &["action 1 (data_to_webserver): `method` has no effect"],
+    );
+    data(&node, "PUT rules/r", get(&node, "rules/r"));
+    node.client("oven").publish("t", "x", 1);
+    ["POST /own ", "PUT /taken "].into_iter().for_each(|line| web.gets(&[line]));
+    let changed = api(&node, "PUT resources/web", json!({"config": {"url": web.url, "path": "/other"}}));
+    has(&changed["warnings"], &["rule r: `path` has no effect"]);
+}

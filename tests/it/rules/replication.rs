@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::receiver::Receiver;
 use super::{api, becomes, column, copying, data, get, started};
-use crate::node::{Node, sessions_of_4_4};
+use crate::node::{Node, sessions_of_4_4, until};
 
 /// Returns the topics to which the rules of a node copy a message, sorted. It asks no API, which would apply the rules.
 fn copies(node: &Node) -> Value {
@@ -57,6 +57,33 @@ fn rules_follow_a_join_a_restart_a_split_and_a_leave() {
     b.ctl(&["cluster", "leave"]).ok();
     becomes(json!(true), || json!(b.connect("probe").attempt().is_some()));
     becomes(json!([]), || copies(&b));
+}
+
+#[test]
+fn a_join_and_a_leave_report_the_records_that_they_drop() {
+    let ([a, b], receiver) = ([started(), started()], Receiver::start());
+    receiver.answer_with(503);
+    let queue = |node: &Node, id: &str, mode: &str| {
+        data(node, "POST resources", json!({"id": id, "type": "web_hook", "config": {"url": receiver.url}}));
+        let actions =
+            json!([{"name": "data_to_webserver", "params": {"$resource": id, "buffer_mode": mode}}]);
+        data(node, "POST rules", json!({"id": id, "rawsql": "SELECT * FROM t", "actions": actions}));
+        let mut device = node.client("device");
+        (0..3).for_each(|_| device.publish("t", id, 1));
+        let line = format!("', title='action 1 (Data to Web Server, {id}) of rule {id}')");
+        until("the records wait", || {
+            let list = node.ctl(&["buffers", "list"]).ok().to_owned();
+            list.lines()
+                .any(|it| it.contains("queued=3") && it.contains("last_error_at='") && it.ends_with(&line))
+        });
+    };
+    queue(&b, "alone", "memory");
+    b.ctl(&["cluster", "join", &a.name, "--dry-run"]).has("drop 3 records").ok();
+    b.ctl(&["cluster", "join", &a.name]).has("did not take them: 3").ok();
+    becomes(json!(true), || json!(b.connect("probe").attempt().is_some()));
+    queue(&b, "member", "disk");
+    b.ctl(&["cluster", "leave"]).has("did not take them: 3").ok();
+    assert_eq!(std::fs::read_dir(b.root.join("data/buffers")).into_iter().flatten().count(), 0);
 }
 
 #[test]

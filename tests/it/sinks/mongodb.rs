@@ -3,6 +3,7 @@
 use ::mongodb::bson::{Document, doc};
 use serde_json::{Value, json};
 
+use super::hanging::{gives_up_a_hanging_record, relay};
 use super::{AWKWARD, Example, Story, becomes, data, metric, resource_error, started};
 use crate::node::Node;
 use crate::process::mongo::Server;
@@ -85,6 +86,15 @@ fn the_example_stores_each_reading_once() {
     super::refuses_login(&node, "backend_mongo_single", &config);
     (config["cacertfile"]["file"], config["request_timeout"]) = (other.into(), "3s".into());
     becomes(true.into(), || error(&config).contains("certificate verify failed").into());
+}
+
+#[test]
+#[ignore = "make test-sinks"]
+fn a_document_that_keeps_timing_out_is_a_dead_letter() {
+    let Some(server) = Server::new("") else { return };
+    let config = json!({"servers": relay(server.port), "database": "mqtt"});
+    let action = ("data_to_mongo", json!({"collection": "readings"}));
+    gives_up_a_hanging_record(&started(), ("backend_mongo_single", config), action);
 }
 
 #[test]

@@ -7,10 +7,12 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{AWKWARD, Example, Story, becomes, metric, resource_error, started};
+use super::hanging::{gives_up_a_hanging_record, relay};
+use super::{AWKWARD, Example, Story, becomes, data, metric, resource_error, started};
 use crate::authority::Authority;
 use crate::node::Node;
 use crate::process::{Process, free_port, wait_for};
+use crate::rules::bad_records::keeps_its_records;
 
 const BIND: &str = "channel.queue_bind('readings', 'sensors', 'readings.#')";
 /// The messages return to their places when the connection ends.
@@ -173,6 +175,20 @@ fn the_example_delivers_only_what_a_queue_has_taken() {
 
     logins_are_checked(&node, &server);
     wait_for("the end of former connections", || client_threads(&node) == 1);
+    only_a_hanging_message_is_given_up(&node, &server);
+}
+
+/// A message without a queue is blocked, and outlasts that one.
+fn only_a_hanging_message_is_given_up(node: &Node, server: &Server) {
+    let config = json!({"server": format!("127.0.0.1:{}", server.port)});
+    data(node, "POST resources", json!({"id": "direct", "type": "bridge_rabbit", "config": config}));
+    let params = |key| json!({"$resource": "direct", "exchange": "sensors", "routing_key": key});
+    let actions = json!([{"name": "data_to_rabbit", "params": params("unbound")}]);
+    data(node, "POST rules", json!({"id": "unbound", "rawsql": "SELECT * FROM unbound", "actions": actions}));
+    node.client("device").publish("unbound", "reading", 1);
+    let resource = ("bridge_rabbit", json!({"server": relay(server.port)}));
+    gives_up_a_hanging_record(node, resource, ("data_to_rabbit", params("readings.x")));
+    keeps_its_records(node, "unbound");
 }
 
 fn logins_are_checked(node: &Node, server: &Server) {

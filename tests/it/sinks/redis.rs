@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::hanging::{gives_up_a_hanging_record, relay};
 use super::{AWKWARD, Example, Story, becomes, data, metric, resource_error, started};
 use crate::node::Node;
 use crate::process::{Process, certificates, free_port, redis, wait_for};
@@ -129,13 +130,22 @@ fn commands_wait_in_order_while_the_server_takes_no_writes() {
 }
 
 #[test]
-fn an_unknown_error_makes_a_dead_letter_and_a_missing_privilege_makes_none() {
+fn an_unknown_error_or_a_time_out_makes_a_dead_letter_and_a_missing_privilege_or_a_pause_makes_none() {
     let (node, server) = (started(), Server::new(""));
     server.ok("ACL SETUSER default -rpush");
     let config = json!({"server": server.address(), "request_timeout": "60s"});
     data(&node, "POST resources", json!({"id": "redis", "type": "backend_redis_single", "config": config}));
-    for (id, cmd) in [("odd", "EVAL return{err=ARGV[1]} 0 ${payload}"), ("denied", "RPUSH list ${payload}")] {
-        let actions = json!([{"name": "data_to_redis", "params": {"$resource": "redis", "cmd": cmd}}]);
+    // This server answers each ping.
+    let paused = Server::new("");
+    paused.ok("CLIENT PAUSE 900000 WRITE");
+    let config = json!({"server": paused.address(), "request_timeout": "2s"});
+    data(&node, "POST resources", json!({"id": "paused", "type": "backend_redis_single", "config": config}));
+    for (id, resource, cmd) in [
+        ("odd", "redis", "EVAL return{err=ARGV[1]} 0 ${payload}"),
+        ("denied", "redis", "RPUSH list ${payload}"),
+        ("paused", "paused", "RPUSH list ${payload}"),
+    ] {
+        let actions = json!([{"name": "data_to_redis", "params": {"$resource": resource, "cmd": cmd}}]);
         data(
             &node,
             "POST rules",
@@ -143,8 +153,11 @@ fn an_unknown_error_makes_a_dead_letter_and_a_missing_privilege_makes_none() {
         );
         node.client("device").publish(id, "ODD reading", 1);
     }
+    let config = json!({"server": relay(server.port), "request_timeout": "5s"});
+    let action = ("data_to_redis", json!({"cmd": "SET last ${payload}"}));
+    gives_up_a_hanging_record(&node, ("backend_redis_single", config), action);
     gives_up_a_record(&node, "odd");
-    keeps_its_records(&node, "denied");
+    ["denied", "paused"].into_iter().for_each(|id| keeps_its_records(&node, id));
 }
 
 #[test]

@@ -170,23 +170,38 @@ impl<'a> Resource<'a> {
     }
 
     /// Only a row that is the cause of its failures becomes a dead letter, and it needs no other traffic for that. `trigger` makes a
-    /// table refuse the rows that meet a condition.
-    fn blame_only_bad_rows(&self, run: impl Fn(&str) -> String, trigger: impl Fn(&str, &str) -> String) {
-        for table in ["one", "every", "missing"] {
+    /// table refuse the rows that meet a condition, `before` or `after` their insert. `once` ends an insert that skips duplicates.
+    fn blame_only_bad_rows(
+        &self,
+        run: impl Fn(&str) -> String,
+        trigger: impl Fn(&str, &str, &str) -> String,
+        once: &str,
+    ) {
+        for table in ["one", "every", "missing", "rising"] {
             self.rule(table, &format!("insert into t_{table} values (${{item}})"));
         }
-        run("create table t_one (v int); create table t_every (v int)");
-        run(&trigger("t_one", "new.v < 0"));
+        self.rule("quota", &format!("insert into t_quota values (${{record_id}}, ${{item}}) {once}"));
+        run("create table t_one (v int); create table t_every (v int); create table t_rising (v int);
+             create table t_quota (id char(24) primary key, v int)");
+        run(&trigger("before", "t_one", "new.v < 0"));
+        run(&trigger("before", "t_rising", "new.v <= (select max(v) from t_rising)"));
+        for id in ["rising", "quota"] {
+            self.publish(id, json!([5]));
+            self.ends(id, [1, 0]);
+        }
+        run(&trigger("after", "t_quota", "true"));
+        ["rising", "quota"].into_iter().for_each(|id| self.publish(id, json!([4])));
         self.publish("one", json!([1, -1, 2]));
         self.publish("every", json!([1]));
         self.ends("every", [1, 0]);
-        run(&trigger("t_every", "true"));
+        run(&trigger("before", "t_every", "true"));
         data(self.node, "PUT rules/every", json!({"description": "edited in the outage"}));
         ["every", "missing"].into_iter().for_each(|id| self.publish(id, json!([2, 3])));
 
         gives_up_a_record(self.node, "one");
         self.ends("one", [2, 1]);
-        ["every", "missing"].into_iter().for_each(|id| keeps_its_records(self.node, id));
+        gives_up_a_record(self.node, "rising");
+        ["every", "missing", "quota"].into_iter().for_each(|id| keeps_its_records(self.node, id));
         assert_eq!(run("select v from t_one order by v"), "1\n2", "a probe leaves no row");
         run("drop table t_every; create table t_every (v int); create table t_missing (v int)");
         self.ends("every", [3, 0]);

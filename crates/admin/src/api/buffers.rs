@@ -26,6 +26,9 @@ pub struct NodeBuffer {
     pub node: String,
     /// `RULE/ACTION`, `sql:RULE`, `web_hook`, `bridge:NAME` or `exhook:NAME`.
     pub name: String,
+    /// Of a rule's buffer: its action and its rule, as their author has named them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     #[serde(flatten)]
     pub metrics: QueueMetrics,
 }
@@ -46,8 +49,13 @@ pub(super) async fn find(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
 }
 
 fn local(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
-    let queues = admin.integration.delivery.queues().into_iter();
-    queues.map(|(name, metrics)| NodeBuffer { node: admin.node.name.clone(), name, metrics })
+    let (queues, mut titles) = (admin.integration.delivery.queues(), admin.integration.delivery.titles());
+    queues.into_iter().map(move |(name, metrics)| NodeBuffer {
+        node: admin.node.name.clone(),
+        title: titles.remove(&name),
+        name,
+        metrics,
+    })
 }
 
 fn local_part(admin: &Admin, part: Part) -> Slice<NodeBuffer> {

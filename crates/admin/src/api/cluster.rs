@@ -69,15 +69,30 @@ pub struct ClusterChange {
     /// The members of the former cluster, if none of them has confirmed the notice that this node left.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untold_nodes: Vec<String>,
+    /// Records of actions with `best_effort` that this node has dropped with its rules, as their receivers did not take them in 5 s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_records: Option<u64>,
 }
 
 impl ClusterChange {
     fn done(status: ClusterStatus, untold_nodes: Vec<String>) -> ClusterChange {
-        ClusterChange { result: "ok".into(), status: Some(status), untold_nodes }
+        ClusterChange { result: "ok".into(), status: Some(status), untold_nodes, dropped_records: None }
+    }
+
+    /// Waits for the buffers of the rules that this node has lost with its cluster.
+    async fn with_dropped_records(self, admin: &Admin) -> ClusterChange {
+        admin.rules.apply().await;
+        let count = admin.integration.engine.records_lost_with_cluster().await;
+        ClusterChange { dropped_records: Some(count).filter(|count| *count > 0), ..self }
     }
 
     fn ignored() -> ClusterChange {
-        ClusterChange { result: "ignored".into(), status: None, untold_nodes: Vec::new() }
+        ClusterChange {
+            result: "ignored".into(),
+            status: None,
+            untold_nodes: Vec::new(),
+            dropped_records: None,
+        }
     }
 }
 
@@ -96,6 +111,9 @@ pub struct JoinPlan {
     pub retained: u64,
     /// Delayed messages that would be deleted before their publication.
     pub delayed: u64,
+    /// Waiting records of actions with `best_effort`. The node would drop them unless their receivers take them in 5 s.
+    #[serde(default)]
+    pub records: u64,
     /// The directory for a backup of the deleted data.
     pub backup: String,
 }
@@ -163,7 +181,7 @@ async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     let change = change_membership(node, target, Command::Join).await?;
     super::rules::open_after_join(admin).await;
     replica::until(&node.shards, ReplicaMessage::IsReady).await;
-    Answer::data(&change)
+    Answer::data(&change.with_dropped_records(admin).await)
 }
 
 async fn join_progress(admin: &Admin, _: Request) -> Result<Answer> {
@@ -193,6 +211,7 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
         sessions: count("sessions.count"),
         retained: count("retained.count"),
         delayed: if node.shared.delayed.has_copies { 0 } else { count("delayed.count") },
+        records: admin.integration.engine.own_records(),
         backup: backup.display().to_string(),
     }))
 }
@@ -213,7 +232,7 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
             Err(Refusal::new(Code::Unknown, "busy", text))
         }
         Some(Outcome::Failed(cause)) => Err(refusal(cause, None)),
-        _ => Answer::data(&settled(node, former).await),
+        _ => Answer::data(&settled(node, former).await.with_dropped_records(admin).await),
     }
 }
 

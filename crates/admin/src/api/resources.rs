@@ -130,7 +130,8 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let missing = || Refusal::new(Code::BadRequest, "not_found", format!("Resource not found:{id}"));
     let earlier = tables.resources.by_id.get(&id).ok_or_else(missing)?;
     let (fields, name) = (body_fields(&body)?, &earlier.type_name);
-    let (resource, warnings) = checked(admin, &tables, &fields, earlier.clone())?;
+    let (resource, mut warnings) = checked(admin, &tables, &fields, earlier.clone())?;
+    warnings.extend(warnings::of_change(tables.rules.by_id.values(), earlier, &resource));
     if resource.type_name != *name {
         return Err(Refusal::bad_arguments("the type of a resource cannot change"));
     }

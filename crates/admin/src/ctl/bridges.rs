@@ -48,7 +48,9 @@ fn list(call: &mut Call<'_>) -> Outcome {
 
 fn show(call: &mut Call<'_>) -> Outcome {
     let bridge = find(call)?;
-    let (queue, error) = (&bridge.queue, bridge.error.as_ref().or(bridge.queue.last_error.as_ref()));
+    let queue = &bridge.queue;
+    let time = queue.errors.last_error_at.map(|at| format!(" (at {})", platform::format::local_time(at)));
+    let error = bridge.error.clone().or_else(|| Some(queue.last_error.clone()? + &time.unwrap_or_default()));
     let rows = [
         ("address", bridge.address.clone()),
         ("status", format!("{:?}", bridge.status).to_lowercase()),
@@ -64,7 +66,7 @@ fn show(call: &mut Call<'_>) -> Outcome {
         ("sent", queue.success.to_string()),
         ("dropped", queue.dropped.to_string()),
         ("dead letters", queue.dead_letters.to_string()),
-        ("last error", error.map_or("none", String::as_str).to_owned()),
+        ("last error", error.unwrap_or("none".into())),
     ];
     call.print(&bridge, rows.map(|(name, value)| format!("{name:<13}: {}\n", plain(&value))).concat())
 }

@@ -2,6 +2,7 @@
 
 use hyper::Method;
 use integration::delivery::QueueMetrics;
+use platform::format::local_time;
 use serde_json::Value;
 
 use super::api_client::path_part;
@@ -19,7 +20,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "buffers dead-letters <Name> skip" => |call| skip(call, path(call)), "Turn the oldest waiting record into one";
 };
 
-fn line(NodeBuffer { node, name, metrics }: &NodeBuffer) -> String {
+fn line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String {
     let QueueMetrics {
         queued,
         queued_bytes,
@@ -31,12 +32,16 @@ fn line(NodeBuffer { node, name, metrics }: &NodeBuffer) -> String {
         delay,
         ..
     } = metrics;
+    let error_at = metrics.errors.last_error_at.map(|at| format!(", last_error_at='{}'", local_time(at)));
+    let title = title.as_deref().map(|title| format!(", title='{}'", plain(title)));
     format!(
         "buffer(name='{}', node='{node}', queued={queued}, queued_bytes={queued_bytes}, oldest_ms={oldest_ms}, mean_delay_ms={}, \
-         success={success}, dropped={dropped}, dead_letters={dead_letters}, is_failing={is_failing}, last_error='{}')\n",
+         success={success}, dropped={dropped}, dead_letters={dead_letters}, is_failing={is_failing}, last_error='{}'{}{})\n",
         plain(name),
         delay.sum_ms / success.max(&1),
-        plain(metrics.last_error.as_deref().unwrap_or_default())
+        plain(metrics.last_error.as_deref().unwrap_or_default()),
+        error_at.unwrap_or_default(),
+        title.unwrap_or_default()
     )
 }
 

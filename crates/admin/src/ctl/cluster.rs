@@ -87,7 +87,13 @@ fn print_change(
     let change = answer.map_err(|failure| with_cause(failed, failure))?;
     match &change.status {
         Some(status) => {
-            let text = format!("{done}\n{}{}", cluster_status(status), untold_text(&change.untold_nodes));
+            let mut text = format!("{done}\n{}{}", cluster_status(status), untold_text(&change.untold_nodes));
+            if let Some(count) = change.dropped_records {
+                let _ = writeln!(
+                    text,
+                    "Records of rules that were dropped, as their receivers did not take them: {count}"
+                );
+            }
             call.print(&change, text)
         }
         None => call.print(&change, "Ignore.\n"),
@@ -155,6 +161,13 @@ fn plan_text(plan: &JoinPlan) -> String {
         "  remove {} sessions, {} retained and {} delayed messages from this node",
         plan.sessions, plan.retained, plan.delayed
     );
+    if plan.records > 0 {
+        let _ = writeln!(
+            text,
+            "  drop {} records of rules, unless their receivers take them in 5 s",
+            plan.records
+        );
+    }
     let _ = writeln!(text, "  keep a copy of what is removed under {}", plan.backup);
     text
 }

@@ -216,15 +216,11 @@ impl Replica {
         self.consumers.needs_turn = false;
         for consumer in all.values_mut() {
             let (status, session) = self.inspect(&consumer.buffer);
-            let Poll { bytes_max, letter_bytes_max, .. } = consumer.poll;
-            // The backlog of a refused key may still become dead letters. Only ever new keys take them further.
-            let excess_max = bytes_max.saturating_mul(2).max(EXCESS_BYTES_MIN);
-            if status.bytes >= bytes_max || status.letter_bytes >= letter_bytes_max.saturating_add(excess_max)
-            {
+            if is_full(&status, &consumer.poll) {
                 full.insert(consumer.buffer.id.clone());
             }
             // This entry has the shards ask their observers before each PUBLISH.
-            if status.letter_bytes >= letter_bytes_max {
+            if status.letter_bytes >= consumer.poll.letter_bytes_max {
                 full.insert(consumer.buffer.dead_id.clone());
             }
             let session = session.filter(|_| self.sessions().has_current_rules());
@@ -351,6 +347,13 @@ impl Replica {
     }
 }
 
+/// True if a buffer takes the records of no key.
+fn is_full(status: &BufferStatus, &Poll { bytes_max, letter_bytes_max, .. }: &Poll) -> bool {
+    // The backlog of a refused key may still become dead letters. Only ever new keys take them further.
+    let excess_max = bytes_max.saturating_mul(2).max(EXCESS_BYTES_MIN);
+    status.bytes >= bytes_max || status.letter_bytes >= letter_bytes_max.saturating_add(excess_max)
+}
+
 /// `None` if the query is a change.
 fn letters_to_read(letters: &Queue, what: LetterQuery) -> Option<Vec<Item>> {
     match what {
@@ -393,4 +396,20 @@ fn within(mut items: impl Iterator<Item = Item>, mut room: u64) -> Vec<Item> {
             .inspect(|item| room = room.saturating_sub(item.bytes() + RECORD_BYTES))
     };
     std::iter::from_fn(next).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dead_letters_fill_a_buffer_for_all_keys_only_at_their_ceiling() {
+        const MB: u64 = 1 << 20;
+        for (bytes_max, letter_bytes_max, ceiling) in [(MB, 2 * MB, 66 * MB), (100 * MB, MB, 201 * MB)] {
+            let poll = Poll { bytes_max, letter_bytes_max, ..Poll::default() };
+            let with =
+                |letter_bytes| BufferStatus { bytes: bytes_max - 1, letter_bytes, ..BufferStatus::default() };
+            assert_eq!([ceiling - 1, ceiling].map(|bytes| is_full(&with(bytes), &poll)), [false, true]);
+        }
+    }
 }

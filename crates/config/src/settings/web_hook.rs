@@ -14,14 +14,21 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct WebHook(reader, plugins: &Switches) @ AtOnce {
         enabled: bool = plugins.is_on("emqx_web_hook");
-        /// URL to which events are posted, with `http` or `https`.
-        url: Secret = secret, ["web.hook.url": Text];
+        url: Secret = |[url, older]| secret(chosen(url, older)), {
+            /// URL to which events are posted, with `http` or `https`.
+            "web.hook.url": Text;
+            /// Older name of `web.hook.url`.
+            "web.hook.api.url": Text;
+        };
         /// Header of each request. The first `_` of its name stands for `-`. The content type is always `application/json`.
         headers: Vec<(String, Secret)> = headers, ["web.hook.headers.$name": Text];
-        /// Form of the field `payload`. `plain` replaces bytes that are not UTF-8.
-        encoding: PayloadEncoding = choice([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64]),
-            ["web.hook.body.encoding_of_payload_field": OneOf["plain", "base62", "base64"] = "plain"];
-        tls: BackEndTls = |it| BackEndTls::read(it.each_ref()), {
+        encoding: PayloadEncoding = encoding, {
+            /// Form of the field `payload`. `plain` replaces bytes that are not UTF-8.
+            "web.hook.body.encoding_of_payload_field": OneOf["plain", "base62", "base64"] = "plain";
+            /// Older name of `web.hook.body.encoding_of_payload_field`.
+            "web.hook.encode_payload": OneOf["plain", "base62", "base64"];
+        };
+        tls: BackEndTls = |[ca, cert, key, verify, name, old_ca]| BackEndTls::read([ca.or(old_ca), cert, key, verify, name]), {
             /// Certificates of the authorities that may vouch for the web server. Without a file, those of the system count.
             "web.hook.ssl.cacertfile": Text;
             /// Certificate of the node, if the web server wants one.
@@ -32,6 +39,8 @@ settings! {
             "web.hook.ssl.verify": Boolean = "false";
             /// Name that the certificate must have, if it is not the one in the URL. `disable`: any name.
             "web.hook.ssl.server_name_indication": Text;
+            /// Older name of `web.hook.ssl.cacertfile`.
+            "web.hook.ssl.cafile": Text;
         };
         /// Most connections to the web server. The events of one client keep their order.
         pool_size: usize = |it| value::number::<usize>(&string(it)).unwrap_or(0).max(1), ["web.hook.pool_size": Integer = "32"];
@@ -85,6 +94,16 @@ pub enum PayloadEncoding {
     Plain,
     Base62,
     Base64,
+}
+
+/// The shipped file has a line for the present name, which must not hide a variable with the older one.
+fn chosen<'a>(present: &'a Setting<'a>, older: &'a Setting<'a>) -> &'a Setting<'a> {
+    let is_own = present.written.is_some() && !present.reader.values.is_as_shipped(&present.key);
+    if is_own { present } else { older.or(present) }
+}
+
+fn encoding([present, older]: &[Setting; 2]) -> PayloadEncoding {
+    choice([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(chosen(present, older))
 }
 
 fn headers(names: &Setting) -> Vec<(String, Secret)> {

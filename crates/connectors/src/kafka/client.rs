@@ -1,6 +1,6 @@
 //! One producer of the library, with its thread and its delivery reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -199,6 +199,25 @@ impl Client {
     pub fn is_usable(&self) -> bool {
         let callbacks = self.0.context();
         !callbacks.is_retired.load(Ordering::Relaxed) && *callbacks.start.borrow() != Start::Unreachable
+    }
+
+    /// True if a connection has ended without an answer since the last delivery. Errors that a broker has answered do not count.
+    pub fn has_lost_a_connection(&self) -> bool {
+        self.0.context().log.failure.lock().is_some() && self.0.client().fatal_error().is_none()
+    }
+
+    /// True if each partition of a topic has all its replicas, and a leader that answers this client. It blocks.
+    pub fn reaches_all_of(&self, topic: &str, limit: Duration) -> bool {
+        let client = self.0.client();
+        let Ok(metadata) = client.fetch_metadata(Some(topic), limit) else { return false };
+        let mut partitions = metadata.topics().iter().flat_map(|topic| topic.partitions()).peekable();
+        let mut asked = BTreeSet::new();
+        partitions.peek().is_some()
+            && partitions.all(|it| {
+                it.leader() >= 0
+                    && it.isr().len() == it.replicas().len()
+                    && (!asked.insert(it.leader()) || client.fetch_watermarks(topic, it.id(), limit).is_ok())
+            })
     }
 
     /// Returns the cause for a request without an answer.

@@ -1,6 +1,7 @@
 //! The health check of a cluster.
 
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 
 use super::client::{Client, Start};
 use super::cluster::Cluster;
@@ -27,7 +28,16 @@ impl Probe {
         self.check_topics(&self.topics).await
     }
 
-    /// The same for other topics.
+    /// True if all brokers of a topic work, so that a request may have timed out because of its contents.
+    pub(super) async fn is_whole(&self, topic: &str) -> bool {
+        let _permit = self.permits.acquire().await;
+        let (topic, limit) = (topic.to_owned(), self.cluster.request_timeout);
+        let client = Client::new(self.cluster.config.clone(), self.cluster.log(), None, Vec::new()).await;
+        let Ok(client) = client else { return false };
+        spawn_blocking(move || client.reaches_all_of(&topic, limit)).await.unwrap_or(false)
+    }
+
+    /// The same as [`Probe::check`] for other topics.
     pub async fn check_topics(&self, wanted: &[String]) -> Result<(), String> {
         let _permit = self.permits.acquire().await;
         let topics = if wanted.is_empty() { vec![ANY_TOPIC.to_owned()] } else { wanted.to_vec() };

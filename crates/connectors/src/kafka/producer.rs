@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::client::{Client, Outgoing};
 use super::cluster::Cluster;
 use super::partitioner::{Cursor, Strategy};
+use super::probe::Probe;
 
 /// An attempt has the time of so many requests. Repetitions within it make no duplicates.
 const REQUESTS_PER_ATTEMPT: u32 = 3;
@@ -50,6 +51,8 @@ pub enum Report {
     Delivered,
     /// The cluster is away or busy. It may have the message.
     Unavailable(String),
+    /// The same, although all brokers of the topic answer other requests.
+    TimedOut(String),
     /// The cluster has answered with an error that may pass, such as a missing permission.
     Failed(String),
     /// The topic does not exist, or cannot have this name.
@@ -64,6 +67,7 @@ pub enum Report {
 pub struct Producer {
     cluster: Cluster,
     options: ProducerOptions,
+    probe: Probe,
     for_batches: Mutex<Option<Client>>,
     for_suspects: Mutex<Option<Client>>,
 }
@@ -76,7 +80,8 @@ enum Role {
 
 impl Producer {
     pub fn new(cluster: Cluster, options: ProducerOptions) -> Producer {
-        Producer { cluster, options, for_batches: Mutex::default(), for_suspects: Mutex::default() }
+        let probe = Probe::new(cluster.clone(), &[]);
+        Producer { cluster, options, probe, for_batches: Mutex::default(), for_suspects: Mutex::default() }
     }
 
     /// Makes one attempt, and returns a report for each message. `messages` is not empty.
@@ -95,11 +100,21 @@ impl Producer {
             // A new client also forgets that a topic was missing or forbidden.
             client.retire();
         }
+        let silent = codes.iter().position(|code| *code == Code::MessageTimedOut);
+        let mut whole_topic = silent.filter(|_| client.has_lost_a_connection()).map(|at| messages[at].topic);
+        if let Some(topic) = whole_topic
+            && !self.probe.is_whole(topic).await
+        {
+            whole_topic = None;
+        }
         let has_suspects = codes.iter().any(|code| blames_a_message(*code));
         let has_cause = codes.iter().any(|code| !is_final(code) && *code != Code::PurgeQueue);
         let report = |(code, message): (&Code, &Outgoing<'a, H>)| match code {
             Code::PurgeQueue if has_cause => Report::Skipped,
             _ if has_suspects && !is_final(code) => Report::Skipped,
+            Code::MessageTimedOut if whole_topic == Some(message.topic) => {
+                Report::TimedOut(client.explain_silence())
+            }
             _ => self.report(*code, message.topic, &client),
         };
         let mut reports: Vec<_> = codes.iter().zip(messages).map(report).collect();

@@ -120,6 +120,25 @@ async fn a_missing_right_or_topic_is_named_and_its_repair_is_noticed() {
 }
 
 #[tokio::test]
+async fn a_time_out_may_be_that_of_its_message_only_if_the_topic_is_whole() {
+    let report = async |error, leader| {
+        let mock = mock(2);
+        let producer = producer(&Options { request_timeout: Duration::from_secs(3), ..options(&mock) });
+        mock.partition_leader("t", 1, leader).unwrap();
+        mock.request_errors(Request::Produce, &[error; 1_000]);
+        send(&producer, "x").await
+    };
+    let (whole, without_leader, without_replicas) = tokio::join!(
+        report(RD_KAFKA_RESP_ERR__TRANSPORT, Some(1)),
+        report(RD_KAFKA_RESP_ERR__TRANSPORT, None),
+        report(RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS, Some(1)),
+    );
+    assert!(whole.starts_with("TimedOut"), "{whole}");
+    assert!(without_leader.starts_with("Unavailable"), "{without_leader}");
+    assert!(without_replicas.starts_with("Unavailable"), "{without_replicas}");
+}
+
+#[tokio::test]
 async fn round_robin_avoids_a_partition_without_a_leader() {
     let mock = mock(3);
     mock.partition_leader("t", 1, None).unwrap();

@@ -52,6 +52,8 @@ pub enum Stop {
     At { index: usize, fault: Fault, is_duplicate_id: bool },
     /// No document is confirmed, although some may be written.
     Unconfirmed(Fault),
+    /// The same without an answer, from a server that answers other requests.
+    TimedOut(String),
 }
 
 pub(super) fn command(

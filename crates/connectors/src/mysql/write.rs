@@ -81,10 +81,10 @@ impl OpenConnection {
             other => other,
         })?;
         let written = match rows.statement.split() {
-            _ if rows.is_trial => self.trial(statement, rows).await.map(|()| 0),
+            _ if rows.is_trial => self.trial(statement, rows).await,
             _ if rows.count() == 0 => Ok(0),
             Some(_) => self.insert(statement, parameters).await.map(|()| count),
-            None => self.transaction(statement, rows).await.map(|()| rows.count()),
+            None => self.transaction(statement, rows).await.map(|_| rows.count()),
         };
         written.map_err(classify)
     }
@@ -128,11 +128,11 @@ impl OpenConnection {
             _ => bound(parameter),
         });
         self.send(&self.within_limit(execute(statement, values))?).await?;
-        self.skip_results().await
+        self.skip_results().await.map(drop)
     }
 
     /// A write that is rolled back waits for no replica, so the sessions of earlier attempts have to tell of that.
-    async fn trial(&mut self, statement: u32, rows: &Rows<'_>) -> Result<(), Trouble> {
+    async fn trial(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, Trouble> {
         self.is_idle = false;
         if self.run(STALLED, &[]).await?.number() != Some(0) {
             return Err(Trouble::Broken("writes wait for a replica, a lock or the disk".into()));
@@ -141,17 +141,17 @@ impl OpenConnection {
             return self.transaction(statement, rows).await;
         }
         self.is_idle = true;
-        Ok(())
+        Ok(0)
     }
 
-    /// A refused value is followed by a rollback. Other errors end the connection.
-    async fn transaction(&mut self, statement: u32, rows: &Rows<'_>) -> Result<(), Trouble> {
+    /// Returns the number of changed rows. A refused value is followed by a rollback. Other errors end the connection.
+    async fn transaction(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, Trouble> {
         // `BEGIN` would not do: a deadlock ends its transaction, and the commands behind it would commit themselves.
         self.is_idle = false;
         self.query("SET autocommit = 0").await?;
         let written = self.pipeline(statement, rows).await;
         match &written {
-            Ok(()) => self.query(if rows.is_trial { "ROLLBACK" } else { "COMMIT" }).await?,
+            Ok(_) => self.query(if rows.is_trial { "ROLLBACK" } else { "COMMIT" }).await?,
             Err(Trouble::Server(code, _)) if is_refusal(*code) => self.query("ROLLBACK").await?,
             Err(_) => return written,
         }
@@ -160,8 +160,9 @@ impl OpenConnection {
         written
     }
 
-    async fn pipeline(&mut self, statement: u32, rows: &Rows<'_>) -> Result<(), Trouble> {
+    async fn pipeline(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, Trouble> {
         let (mut packets, mut unanswered, mut refused) = (Vec::new(), 0, Ok(()));
+        let mut changed = 0_usize;
         for (index, row) in rows.each().enumerate() {
             put_frames(&mut packets, &self.within_limit(execute(statement, row.iter().map(bound)))?);
             unanswered += 1;
@@ -171,15 +172,17 @@ impl OpenConnection {
             self.send_packets(&std::mem::take(&mut packets)).await?;
             for _ in 0..std::mem::take(&mut unanswered) {
                 match self.skip_results().await {
-                    error @ Err(Trouble::Server(code, _)) if is_refusal(code) => refused = refused.and(error),
-                    other => other?,
+                    Err(error @ Trouble::Server(code, _)) if is_refusal(code) => {
+                        refused = refused.and(Err(error))
+                    }
+                    other => changed = changed.saturating_add(other?),
                 }
             }
             if refused.is_err() {
                 break;
             }
         }
-        refused
+        refused.map(|()| changed)
     }
 
     /// The server would close the connection while a longer command is being sent, which looks like an outage.
@@ -196,11 +199,11 @@ impl OpenConnection {
 
     async fn query(&mut self, text: &str) -> Result<(), Trouble> {
         self.send(&[&[QUERY], text.as_bytes()].concat()).await?;
-        self.skip_results().await
+        self.skip_results().await.map(drop)
     }
 
-    /// Reads the answer to one command, with the rows that a procedure returns.
-    async fn skip_results(&mut self) -> Result<(), Trouble> {
+    /// Reads the answer to one command, with the rows that a procedure returns. Returns the number of changed rows.
+    async fn skip_results(&mut self) -> Result<usize, Trouble> {
         loop {
             let mut packet = self.answer().await?;
             let columns = Packet(&packet).number().ok_or_else(malformed)?;
@@ -209,7 +212,8 @@ impl OpenConnection {
                 packet = self.answer().await?;
             }
             if !has_more_results(&packet).ok_or_else(malformed)? {
-                return Ok(());
+                let changed = packet.get(1..).filter(|_| columns == 0).and_then(|ok| Packet(ok).number());
+                return Ok(changed.unwrap_or(0) as usize);
             }
         }
     }

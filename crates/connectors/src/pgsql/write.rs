@@ -47,6 +47,14 @@ struct Described {
     names: HashMap<usize, String>,
 }
 
+/// The answer to a transaction.
+#[derive(Default)]
+struct Finished {
+    /// Of the parameters, if the server has described any.
+    types: Vec<Oid>,
+    changed: usize,
+}
+
 impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
         self.set_up(limit).await.map_err(classify)?;
@@ -73,7 +81,7 @@ impl OpenConnection {
             written = self.execute(rows, &mut described).await.map_err(classify);
         }
         self.session.statements.insert(text, described);
-        written.map(|()| rows.count())
+        written.map(|changed| if rows.is_trial { changed } else { rows.count() })
     }
 
     /// Sets the time limit, and makes room for statements.
@@ -130,7 +138,7 @@ impl OpenConnection {
             self.begin()?;
             frontend::parse("", &text, declared.iter().copied(), &mut self.wire.output)?;
             frontend::describe(b'S', "", &mut self.wire.output)?;
-            match self.finish().await {
+            match self.finish().await.map(|answer| answer.types) {
                 Ok(inferred) if inferred.len() == rows.width => break inferred,
                 Ok(_) => return Err(Trouble::malformed()),
                 Err(trouble) => {
@@ -155,11 +163,12 @@ impl OpenConnection {
         Ok(self.run(&query, &[]).await?.rows == [[Value::Boolean(true)]])
     }
 
+    /// Returns the number of rows that the last statement has changed.
     async fn execute(
         &mut self,
         rows: &Rows<'_>,
         Described { types, names, .. }: &mut Described,
-    ) -> Result<(), Trouble> {
+    ) -> Result<usize, Trouble> {
         let parse = |name: &str, count: usize, out: &mut _| {
             let oids = types.iter().map(|it| it.oid).cycle().take(count * rows.width);
             frontend::parse(name, &rows.statement.text(count, Postgresql::parameter), oids, out)
@@ -185,12 +194,14 @@ impl OpenConnection {
             frontend::execute("", 0, out)?;
         }
         // `BEGIN` takes in the statements before it. Coming last, it leaves no transaction open after an error.
-        for command in ["BEGIN", "ROLLBACK"].into_iter().filter(|_| rows.is_trial) {
+        // Deferred triggers would run only at a commit. Outside a block the command that runs them causes a warning.
+        let ending = ["DO $$BEGIN SET CONSTRAINTS ALL IMMEDIATE; END$$", "BEGIN", "ROLLBACK"];
+        for command in ending.into_iter().filter(|_| rows.is_trial && rows.count() > 0) {
             frontend::parse("", command, [], out)?;
             bind("", &[], &[], out)?;
             frontend::execute("", 0, out)?;
         }
-        self.finish().await.map(drop)
+        self.finish().await.map(|answer| answer.changed)
     }
 
     /// Begins the messages of a transaction.
@@ -204,16 +215,21 @@ impl OpenConnection {
         Ok(())
     }
 
-    /// Sends the messages, and waits for the commit. Returns the types of parameters, if the server has described any.
-    async fn finish(&mut self) -> Result<Vec<Oid>, Trouble> {
+    /// Sends the messages, and waits for the commit.
+    async fn finish(&mut self) -> Result<Finished, Trouble> {
         frontend::sync(&mut self.wire.output);
         // Errors and returned rows may quote the values, also several times and with escapes.
         self.wire.message_bytes_max = ROW_BYTES_MAX + 8 * self.wire.output.len();
-        let mut types = Vec::new();
+        let mut finished = Finished::default();
         let answer = loop {
             match self.wire.next().await {
-                Ok(Message::ParameterDescription(described)) => types = described.parameters().collect()?,
-                Ok(Message::ReadyForQuery(_)) => break Ok(types),
+                Ok(Message::ParameterDescription(described)) => {
+                    finished.types = described.parameters().collect()?
+                }
+                Ok(Message::CommandComplete(done)) => {
+                    finished.changed = done.tag().ok().and_then(changed_rows).unwrap_or(finished.changed)
+                }
+                Ok(Message::ReadyForQuery(_)) => break Ok(finished),
                 Ok(_) => {}
                 Err(trouble) => break Err(trouble),
             }
@@ -222,6 +238,11 @@ impl OpenConnection {
         self.wire.shrink();
         answer
     }
+}
+
+/// Reads a tag such as `INSERT 0 1`. The rows of a `SELECT` do not say whether its function has written any.
+fn changed_rows(tag: &str) -> Option<usize> {
+    tag.rsplit_once(' ').filter(|(command, _)| *command != "SELECT")?.1.parse().ok()
 }
 
 /// Returns the index of a parameter that may have any type, as an argument of `concat` may.

@@ -3,6 +3,7 @@
 //! In a plain pipeline a command may get `OOM`, `LOADING`, `READONLY` or `MOVED` while the next one is executed. So the commands of a slot
 //! are a transaction, which Redis admits as a whole or not at all. The commands of a refused transaction then go one by one.
 
+use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,7 +17,7 @@ use super::pool::Pool;
 use super::slots::{first_key, named_by, slot};
 use super::wire::{Replies, Request, Token};
 use crate::fault::{Fault, Written};
-use crate::server::Server;
+use crate::server::{NO_ANSWER, Server};
 
 /// Most redirections in a row.
 const REDIRECTIONS_MAX: u8 = 5;
@@ -104,11 +105,45 @@ impl Writer {
                 asking.push(self.ask(node, request));
             }
             for (answer, (node, mut sent)) in join_all(asking).await.into_iter().zip(nodes) {
+                if let Err(why) = &answer
+                    && why.starts_with(NO_ANSWER)
+                    && Box::pin(self.would_execute(&node, commands[sent[0].commands[0].1].clone())).await
+                {
+                    let fault = Err(Fault::BadQuery(format!("Redis at {node}: {why}")));
+                    for run in &mut sent {
+                        run.finish(repeat_n(fault.clone(), run.next().len()), &mut results);
+                    }
+                    continue;
+                }
                 self.settle(&node, answer, &mut sent, &mut results);
                 runs.extend(sent.into_iter().filter(|run| !run.commands.is_empty()));
             }
         }
         results
+    }
+
+    /// True if a node admits a command to a transaction, which is then discarded. It does not while it is paused, full or read-only.
+    async fn would_execute<'a>(
+        &self,
+        node: &ServerAddress,
+        words: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> bool {
+        // The values may be the cause of the time-out. The check needs only their number.
+        let key = first_key(words.clone());
+        let words = words.enumerate().map(|(at, word)| if at == 0 || word == key { word } else { &b"0"[..] });
+        // Without the right to MULTI the command would run, so an empty transaction comes first.
+        for words in [None, Some(words)] {
+            let mut request = Request::of(&["MULTI"]);
+            words.into_iter().for_each(|words| request.add_bytes(words));
+            request.add(&["DISCARD"]);
+            let answer = self.masters.pool.ask(node, &request).await;
+            if !answer.is_ok_and(|bytes| Replies(&bytes).all(|token| status(Some(token)).is_ok())) {
+                // The connection may still be in its transaction.
+                self.masters.pool.forget(node);
+                return false;
+            }
+        }
+        true
     }
 
     fn by_slot<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<(u16, usize)> {

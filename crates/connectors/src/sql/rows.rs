@@ -69,7 +69,8 @@ impl Parameter<'_> {
 /// A statement, and the parameters for each of its runs.
 pub struct Rows<'a> {
     pub statement: Statement<'a>,
-    /// The rows are written and rolled back, to test the server. They are left out if it could not take them back.
+    /// The rows are written and rolled back, to test the server. They are left out if it could not take them back. The write
+    /// returns the number of rows that it has changed.
     pub is_trial: bool,
     /// Parameters of one row.
     pub(crate) width: usize,

@@ -284,8 +284,8 @@ export const causes = {
   "dropped, as a gateway or its client has rejected them": "被丢弃：网关或其客户端拒收",
   "of QoS 0 dropped, as a subscriber is not connected (mqueue_store_qos0)": "（QoS 0）被丢弃：订阅者不在线（mqueue_store_qos0）",
   "dropped, as they have expired": "被丢弃：已过期",
-  "of a publisher refused, as the buffer of a sink is full (max_buffer_bytes)":
-    "被拒绝：数据目标的缓冲区已满（max_buffer_bytes）",
+  "of a publisher refused, as a sink is at its limit of records (max_buffer_bytes) or of dead letters (max_dead_letter_bytes)":
+    "被拒绝：数据目标的记录（max_buffer_bytes）或死信（max_dead_letter_bytes）已达上限",
   "dropped, as their topic has no subscribers": "被丢弃：主题没有订阅者",
   "refused, as the ACL denies them": "被拒绝：ACL 不允许",
   "refused by an interceptor": "被拦截器拒绝",

@@ -332,6 +332,8 @@ export const cluster = {
   "Delayed messages deleted": "删除的延迟消息",
   "Retained messages deleted": "删除的保留消息",
   "There was nothing to do.": "无需操作。",
+  "Waiting records of rules": "规则中等待发送的记录",
+  "Dropped records of rules: {count}": "已丢弃的规则记录：{count}",
   "Not told yet: {nodes}. Until then this node counts as stopped there.":
     "尚未通知：{nodes}。在收到通知之前，它们会把本节点视为已停止。",
   "{node} becomes a member of the cluster of another node. You see first what it would lose.":

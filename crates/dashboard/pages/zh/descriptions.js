@@ -582,6 +582,9 @@ export const descriptions = {
   "Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.":
     "保留消息数上限；0 表示不限。达到上限后，新主题的消息不再保留。",
   "URL to which events are posted, with `http` or `https`.": "接收事件的 URL，使用 `http` 或 `https`。",
+  "Older name of `web.hook.url`.": "`web.hook.url` 的旧名称。",
+  "Older name of `web.hook.ssl.cacertfile`.": "`web.hook.ssl.cacertfile` 的旧名称。",
+  "Older name of `web.hook.body.encoding_of_payload_field`.": "`web.hook.body.encoding_of_payload_field` 的旧名称。",
   "Header of each request. The first `_` of its name stands for `-`. The content type is always `application/json`.":
     "每个请求的请求头。名称中的第一个 `_` 表示 `-`。内容类型始终为 `application/json`。",
   "Form of the field `payload`. `plain` replaces bytes that are not UTF-8.":

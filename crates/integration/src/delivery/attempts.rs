@@ -14,7 +14,7 @@ use pipeline::{Batch, Outcome};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::sink::Sink;
+use super::sink::{Probed, Sink};
 
 /// A probe may wait for a connection that never becomes free.
 const PROBE_LIMIT: Duration = Duration::from_secs(15);
@@ -76,6 +76,9 @@ async fn send(sink: &dyn Sink, batch: &Batch) -> Vec<Outcome> {
     }
     let verdict =
         timeout(PROBE_LIMIT, sink.probe()).await.unwrap_or_else(|_| Err("no answer in time".into()));
-    let verdict = verdict.inspect_err(|error| tracing::debug!(error, "A receiver has failed its probe"));
-    vec![verdict.map_or_else(Outcome::Retry, |()| Outcome::Delivered)]
+    vec![match verdict.inspect_err(|error| tracing::debug!(error, "A receiver has failed its probe")) {
+        Ok(Probed::Writes) => Outcome::Delivered,
+        Ok(Probed::Answers) => Outcome::Skipped,
+        Err(why) => Outcome::Retry(why),
+    }]
 }

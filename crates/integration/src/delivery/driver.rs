@@ -165,12 +165,14 @@ impl Driver {
             return Next::ChangeStorage;
         }
         if self.has_ended(state, time.now) {
-            state.phase = state.phase.max(Phase::Closed);
+            state.phase = state.phase.max(if state.is_doomed { Phase::Deleted } else { Phase::Closed });
             return Next::End;
         }
         self.fetch(state, time);
         let may_send = !is_moving && (is_closing || !self.shared.is_paused());
-        if self.disk.is_none() && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at) {
+        if (self.disk.is_none() || state.is_doomed)
+            && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
+        {
             // The records would be lost with the memory.
             state.machine.turns.give_up();
         }
@@ -221,7 +223,8 @@ impl Driver {
         let is_empty =
             state.machine.queued() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
         // Records on disk need not wait for a receiver that is away.
-        let is_stored = self.disk.is_some() && self.disk_fault.is_none() && self.attempts.is_empty();
+        let is_stored =
+            self.disk.is_some() && !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
         state.phase == Phase::Deleted
             || now >= close_at
             || is_empty
@@ -410,6 +413,7 @@ impl Driver {
                 (state.machine.queued() + take(&mut state.unread), state.phase == Phase::Deleted);
             if is_deleted {
                 state.machine.stats.dropped += records;
+                state.deleted_records = records;
             } else if driver.disk.is_none() {
                 state.machine.drop_before(u64::MAX, CLOSED, &mut driver.effects);
             }

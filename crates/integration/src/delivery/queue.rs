@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use broker::DropReason;
 use broker::replicated::{Buffer, LetterQuery, Records};
@@ -20,6 +21,8 @@ use super::options::{QueueOptions, Setup, Storage};
 use super::replicated::Replicated;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
+/// Time for a closed queue to send its last records and to remove its files.
+const END_LIMIT: Duration = Duration::from_secs(15);
 
 /// The buffer in front of a sink, for any thread. No method blocks. Dropping the last clone closes it.
 #[derive(Clone)]
@@ -39,6 +42,7 @@ impl Queue {
         shared.change(|state| {
             (state.phase <= Phase::Closing).then(|| {
                 (state.phase, state.generation) = (Phase::Open, state.generation + 1);
+                state.is_doomed = false;
                 shared.replace_setup(state, setup.clone());
                 let is_replicated = setup.options.storage == Storage::Replicated;
                 let gate = setup.options.gate.clone().inspect(|gate| gate.add(shared));
@@ -78,13 +82,24 @@ impl Queue {
     /// Adds a record for that buffer to those of an observer. Without such a buffer it returns the record, for a push.
     #[must_use]
     pub fn replicate(&self, record: Record, out: &mut Records) -> Option<Record> {
-        let Some(buffer) = self.buffer() else { return Some(record) };
         let Record { key, created, data, fallback } = &record;
-        out.push(buffer, *created, &[&format::head(*key, data, fallback), data, fallback]);
-        if self.0.shared.replicated.refused.contains(*key) {
+        (!self.replicate_parts(*key, *created, [data, fallback], out)).then_some(record)
+    }
+
+    /// The same for the data and the fallback of a record. Returns false if there is no such buffer.
+    pub fn replicate_parts(
+        &self,
+        key: u64,
+        created: Epoch,
+        [data, fallback]: [&[u8]; 2],
+        out: &mut Records,
+    ) -> bool {
+        let Some(buffer) = self.buffer() else { return false };
+        out.push(buffer, created, &[&format::head(key, data, fallback), data, fallback]);
+        if self.0.shared.replicated.refused.contains(key) {
             out.refuse_last();
         }
-        None
+        true
     }
 
     /// False if [`Queue::blockage`] has nothing for any key.
@@ -203,6 +218,19 @@ impl Queue {
     pub fn delete(&self) {
         self.0.end(Phase::Deleted);
     }
+
+    /// Sends for up to 5 s more, and then does as [`Queue::delete`]. The future gives the number of dropped records.
+    pub fn drain_and_delete(&self) -> impl Future<Output = u64> + Send + use<> {
+        self.0.change(|state| (state.phase, state.is_doomed) = (state.phase.max(Phase::Closing), true));
+        let shared = self.0.shared.clone();
+        async move {
+            // A new action of the same name may take the queue over, which then does not end.
+            if !shared.is_open() {
+                let _ = tokio::time::timeout(END_LIMIT, shared.ended()).await;
+            }
+            shared.state.lock().deleted_records
+        }
+    }
 }
 
 impl Owner {
@@ -238,6 +266,9 @@ pub(super) struct Shared {
 pub(super) struct State {
     pub machine: Pipeline,
     pub phase: Phase,
+    /// Its closing ends with its deletion.
+    pub is_doomed: bool,
+    pub deleted_records: u64,
     generation: u64,
     /// A replaced setup may own handles of queues, so it is dropped after the lock is released.
     replaced: Option<Arc<Setup>>,
@@ -272,6 +303,8 @@ impl Shared {
         let state = State {
             machine: machine(),
             phase: Phase::Open,
+            is_doomed: false,
+            deleted_records: 0,
             generation: 0,
             replaced: None,
             unread: 0,

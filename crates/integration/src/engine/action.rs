@@ -86,7 +86,8 @@ impl RunningAction {
             };
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
                 self.counters.count(Count::Queued);
-                return output.send(queue, self.with_fallback(sender::unrendered(run), run));
+                return output
+                    .send(queue, Record { fallback: self.fallback(run), ..sender::unrendered(run) });
             }
             self.counters.fail(&self.id, error);
             run_fallbacks(&self.fallbacks, run, output);
@@ -104,8 +105,9 @@ impl RunningAction {
         queue.blockage(key.unwrap_or_else(|| order_key(run.origin.client_id.as_bytes())), of)
     }
 
-    fn with_fallback(&self, record: Record, run: &Run<'_>) -> Record {
-        if self.fallbacks.is_empty() { record } else { Record { fallback: run.encode(), ..record } }
+    /// See [`Record::fallback`].
+    fn fallback(&self, run: &Run<'_>) -> Box<[u8]> {
+        if self.fallbacks.is_empty() { Box::default() } else { run.encode() }
     }
 
     /// Runs the action alone, and counts nothing.
@@ -128,8 +130,7 @@ impl RunningAction {
                 if not_utf8::was_replaced(result, scratch) {
                     queue.count_not_utf8();
                 }
-                let record = self.with_fallback(Record::new(key, *now, scratch), run);
-                output.send(queue, record);
+                output.send_rendered(queue, key, *now, self.fallback(run));
                 if sender.sync_timeout.is_some() {
                     output.await_answer(queue, *now);
                 }

@@ -10,6 +10,7 @@ use super::resource;
 use crate::catalog;
 use crate::definition::{Action, Resource, Rule};
 use crate::environment::Environment;
+use crate::sinks::http;
 
 /// Actions of one rule, with their fallbacks.
 const ACTIONS_MAX: usize = 32;
@@ -61,12 +62,16 @@ fn check_actions(
     for action in actions {
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);
+        let written = action.params.clone();
         action.params.check(catalog::fields_of(kind)).map_err(named)?;
         if action.params.is_at_least_once() {
             check_promise(action, environment)
                 .map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
+        if let Some(resource) = resource.filter(|_| kind.name == http::DATA_TO_WEBSERVER.name) {
+            http::former::remove_hiding_defaults(&mut action.params, &written, &resource.config);
+        }
         Effect::compile(action, resource, environment).map_err(named)?;
         check_actions(&mut action.fallbacks, resources, environment)?;
     }

@@ -66,6 +66,14 @@ impl Output {
         Some(message)
     }
 
+    /// Sends the record whose data is in `scratch`. One for the Raft log needs no memory of its own.
+    pub fn send_rendered(&mut self, queue: &Arc<Queue>, key: u64, created: Epoch, fallback: Box<[u8]>) {
+        let parts = [&self.scratch[..], &fallback[..]];
+        if self.dating.is_some() || !queue.replicate_parts(key, created, parts, &mut self.replicated) {
+            self.send(queue, Record { fallback, ..Record::new(key, created, &self.scratch) });
+        }
+    }
+
     pub fn send(&mut self, queue: &Arc<Queue>, record: Record) {
         if let Some((dating, gate)) = self.dating.and_then(|dating| Some((dating, queue.gate()?))) {
             self.flush();

@@ -8,7 +8,7 @@ use rules::{Escape, Template, Value};
 
 use super::run::Run;
 use crate::component::{Encoder, Origin};
-use crate::delivery::{BoxFuture, Outcome, Record, Sink, SinkLimits, order_key};
+use crate::delivery::{BoxFuture, Outcome, Probed, Record, Sink, SinkLimits, order_key};
 use crate::form::Params;
 use crate::record_id::RecordId;
 use crate::sinks::data::{FOREIGN, Format, Reader, Writer};
@@ -123,7 +123,7 @@ impl Sink for Rendering {
         self.sink.check()
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
         self.sink.probe()
     }
 

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits, pause_before_waiting};
+use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits, pause_before_waiting};
 pub use action::{DATA_TO_WEBSERVER, WEB_HOOK};
 pub use completing::Completing;
 use depth::Depth;
@@ -243,15 +243,16 @@ impl Sink for HttpSink {
         Box::pin(async { self.connect().await.map(drop) })
     }
 
-    /// The status of an answer has said whether the server is sick. So only silence needs a further request.
-    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+    /// The status of an answer has said whether the server is sick. So only silence needs a further request. A repeated
+    /// request would show more, but may have an effect.
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
         Box::pin(async {
             self.check_pause()?;
             if self.was_silent.load(Ordering::Relaxed) {
                 self.ask_for_options().await?;
                 self.was_silent.store(false, Ordering::Relaxed);
             }
-            Ok(())
+            Ok(Probed::Answers)
         })
     }
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::data::{FOREIGN, Format, Reader};
 use super::witness::Witness;
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
 pub use action::{BACKEND_INFLUXDB_HTTP, BACKEND_INFLUXDB_HTTP_V2, DATA_TO_INFLUXDB};
 
 /// Parts of the messages with status 400 that blame a point. A wrong setting has that status too, such as HTTP to a port with TLS.
@@ -107,13 +107,16 @@ impl Sink for InfluxSink {
     }
 
     /// Writes the last delivered point again, which replaces itself.
-    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
-        let Some(line) = self.witness.data() else { return self.check() };
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
         Box::pin(async {
+            let Some(line) = self.witness.data() else { return self.check().await.map(|()| Probed::Answers) };
             let reply = self.write(line).await?;
-            // The point may be beyond the retention by now.
-            let is_answer = matches!(self.classify(&reply), Outcome::Delivered | Outcome::BatchRejected(_));
-            if is_answer { Ok(()) } else { Err(self.explain(&reply)) }
+            match self.classify(&reply) {
+                Outcome::Delivered => Ok(Probed::Writes),
+                // The point may be beyond the retention by now.
+                Outcome::BatchRejected(_) => Ok(Probed::Answers),
+                _ => Err(self.explain(&reply)),
+            }
         })
     }
 

@@ -14,7 +14,7 @@ use crate::record_id::RecordId;
 
 pub(super) struct MockServer {
     pub port: u16,
-    /// The status and the body of each answer.
+    /// The status and the body of each answer. A request that ends with `hangs` gets none.
     pub answer: Mutex<(u16, String)>,
     /// With their bodies.
     pub requests: Mutex<Vec<String>>,
@@ -43,6 +43,9 @@ impl MockServer {
             }
             let length = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
             (&mut stream).take(length.unwrap_or(0)).read_to_string(&mut request).await.ok()?;
+            if request.trim_end().ends_with("hangs") {
+                std::future::pending::<()>().await;
+            }
             self.requests.lock().push(request);
             let (status, body) = self.answer.lock().clone();
             let answer = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());

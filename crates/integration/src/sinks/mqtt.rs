@@ -14,7 +14,7 @@ use connectors::mqtt::{Client, PublishError};
 use mqtt::Message;
 use serde_json::{Value, json};
 
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
 pub use action::{BRIDGE_MQTT, DATA_TO_MQTT_BROKER};
 use echoes::Echoes;
 use own_echoes::OwnEchoes;
@@ -84,6 +84,11 @@ impl Sink for MqttSink {
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.clients[0].check())
+    }
+
+    /// The connection judges denials itself. A scan would take a message of QoS 0, which no broker answers, for proof.
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+        Box::pin(async { Err("a broker cannot be asked whether it would accept a message".into()) })
     }
 
     fn limits(&self) -> SinkLimits {

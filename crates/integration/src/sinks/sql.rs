@@ -8,6 +8,7 @@ mod form;
 mod lexer;
 mod mysql;
 mod postgresql;
+mod probe;
 mod sink;
 mod syntax;
 #[cfg(test)]

@@ -143,15 +143,21 @@ fn an_action_takes_from_its_resource_what_it_has_not_set() {
     let config = params(
         json!({"method": "put", "path": 7, "headers": {"Token": "t", "X_Own": "r", "a b": ""}, "content_type": "a/b"}),
     );
-    let own = params(
-        json!({"payload_tmpl": "x", "path": "/own", "headers": {"x-own": "a", "Content-Type": "application/json"}}),
-    );
+    let own = params(json!({"payload_tmpl": "x", "path": "/own", "headers": {"x-own": "a"}}));
     let (all, unused) = former::apply(&http::DATA_TO_WEBSERVER, &own, &config);
     assert_eq!([all.text("method"), all.text("path"), all.text("body")], ["PUT", "/own", "x"]);
     assert_eq!(all.0["headers"], json!({"x-own": "a", "Token": "t", "content-type": "a/b"}));
     assert_eq!(
         Vec::from_iter(unused.iter().filter_map(|text| text.split('`').nth(1))),
         ["path", "headers.X_Own", "headers.a b"]
+    );
+
+    let own = params(json!({"method": "POST", "headers": {"Content-Type": "application/json"}}));
+    let (all, unused) = former::apply(&http::DATA_TO_WEBSERVER, &own, &config);
+    assert_eq!(all.text("method"), "POST");
+    assert_eq!(all.0["headers"]["Content-Type"], "application/json");
+    assert!(
+        unused[0].starts_with("`method` has no effect") && unused[2].starts_with("`content_type` has no")
     );
 
     let influx = catalog::action_type("data_to_influxdb").unwrap();

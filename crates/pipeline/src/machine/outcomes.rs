@@ -3,28 +3,27 @@
 use mqtt::Now;
 
 use super::{Batch, Effects, Flight, Pipeline, due};
-use crate::blame::{Failure, PATIENCE_MS, Verdict};
+use crate::blame::{Failure, PATIENCE_MS, SLOW_MS, Verdict};
 use crate::options::Order;
 use crate::record::{Outcome, Record, Time};
 use crate::streams::{Phase, Stream, StreamId};
 
-/// Halving a batch that has failed so slowly would take too long. It is cut into this many parts instead.
-const SLOW_MS: u64 = 1_000;
+/// Halving a batch that has failed slowly would take too long. It is cut into this many parts instead.
 const SLOW_PARTS: usize = 128;
 
 /// A batch that has come back: its size, its start and its end.
 #[derive(Clone, Copy)]
-struct Attempt {
+pub(super) struct Attempt {
     size: usize,
-    sent: Now,
-    time: Time,
+    pub sent: Now,
+    pub time: Time,
     /// The buffer or window has room, so no further key waits behind it.
     has_room: bool,
 }
 
 /// The consequence of an outcome for the stream of its record.
 #[derive(Clone, Copy)]
-enum Step {
+pub(super) enum Step {
     /// The receiver has taken or rejected the record.
     Answered,
     /// The record is given up, and the next one may be like it.
@@ -38,9 +37,9 @@ enum Step {
 
 impl Pipeline {
     /// Ends an attempt. There is an outcome for each record; missing ones are [`Outcome::Skipped`].
-    pub fn complete(&mut self, batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
+    pub fn complete(&mut self, mut batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
         if batch.is_probe() {
-            return self.health.end_probe(outcomes.first() == Some(&Outcome::Delivered), time.now);
+            return self.health.end_probe(outcomes.first(), time.now);
         }
         let Some(Flight { numbers, sent, mut stream, .. }) = self.flights.remove(&batch.slot) else { return };
         if let Some(number) = self.trial.take() {
@@ -54,6 +53,16 @@ impl Pipeline {
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
             // Without a back-off such a sink would be called in a busy loop.
             outcomes[0] = Outcome::Retry("the sink has made no attempt".into());
+        }
+        if let Some(scan) = self.scan.take_if(|scan| scan.is_in_flight && scan.stream == stream) {
+            self.end_scan_attempt(
+                scan,
+                (numbers[0], batch.records.remove(0)),
+                outcomes.remove(0),
+                attempt,
+                out,
+            );
+            return self.make_room(out);
         }
         // The streams are set aside, so that one of them and the machine can be changed together.
         let mut streams = std::mem::take(&mut self.streams);
@@ -106,7 +115,7 @@ impl Pipeline {
         }
     }
 
-    fn schedule(&mut self, stream: &mut Stream, step: Step, Attempt { sent, time, .. }: Attempt) {
+    pub(super) fn schedule(&mut self, stream: &mut Stream, step: Step, Attempt { sent, time, .. }: Attempt) {
         let by_key = self.limits.order == Order::ByKey;
         if stream.first_number().is_none_or(|first| first > stream.search_until) {
             stream.batch_max = stream.batch_max.map(|max| 2 * max).filter(|max| *max < self.batch_size());
@@ -193,6 +202,8 @@ impl Pipeline {
                     key: record.key,
                     cause: &cause,
                     is_blocked,
+                    waiting: stream.count(),
+                    has_room,
                     is_spared: has_room && self.would_lose_a_letter(record.weight() + cause.len() as u64),
                     sent,
                     now: time.now,
@@ -201,6 +212,10 @@ impl Pipeline {
                 match self.blame.judge(&mut stream.suspicion, &failure, &mut self.health) {
                     Verdict::Bad => (Step::GivenUp, cause),
                     Verdict::Open => (Step::BackOff, cause),
+                    Verdict::Scan => {
+                        self.begin_scan(record.key, (number, cause.clone()), is_blocked, time.now);
+                        (Step::BackOff, cause)
+                    }
                     Verdict::RepeatAt(at) => (Step::RepeatAt(at), cause),
                 }
             }

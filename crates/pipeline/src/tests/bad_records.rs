@@ -1,5 +1,7 @@
 //! The bounds of time for bad records and for the keys beside them, with a receiver that takes simulated time.
 
+mod without_proof;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use mqtt::{Epoch, Now};
@@ -33,6 +35,8 @@ enum State {
     Closed,
     /// All records fail as bad ones do. Probes pass.
     Deceptive,
+    /// All records time out. Probes pass.
+    Sluggish,
 }
 
 #[derive(Debug)]
@@ -48,6 +52,8 @@ struct World {
     machine: Pipeline,
     limits: SinkLimits,
     state: State,
+    /// The outcome of a probe that passes.
+    probe: Outcome,
     now: u64,
     pushed: u64,
     /// The records that a window has not read yet.
@@ -69,6 +75,11 @@ impl World {
         World::with(order, lanes, None, None)
     }
 
+    /// Its probes write nothing, as those of a web server.
+    fn unprobed(order: Order, lanes: usize) -> World {
+        World { probe: Outcome::Skipped, ..World::new(order, lanes) }
+    }
+
     fn with(order: Order, lanes: usize, window: Option<u64>, ttl_ms: Option<u64>) -> World {
         let capacity = window.map_or(Capacity::Buffer(1 << 30), Capacity::Window);
         let options =
@@ -80,6 +91,7 @@ impl World {
             machine,
             limits,
             state: State::Healthy,
+            probe: Outcome::Delivered,
             now: 0,
             pushed: 0,
             stored,
@@ -134,6 +146,7 @@ impl World {
             State::Sick => (Outcome::Failed, ANSWER_MS),
             State::Frozen => (Outcome::Failed, TIME_OUT_MS),
             _ if batch.is_probe() => (|_| Outcome::Delivered, ANSWER_MS),
+            State::Sluggish => (Outcome::Failed, TIME_OUT_MS),
             State::Closed => (Outcome::Blocked, ANSWER_MS),
             State::Deceptive => (Outcome::Failed, ANSWER_MS),
             _ if has(Kind::Hanging) => (Outcome::Failed, TIME_OUT_MS),
@@ -142,7 +155,10 @@ impl World {
             _ if has(Kind::Invalid) => (Outcome::BatchRejected, ANSWER_MS),
             State::Healthy => (|_| Outcome::Delivered, ANSWER_MS),
         };
-        let outcome = outcome(format!("{:?}", self.state));
+        let outcome = match outcome(format!("{:?}", self.state)) {
+            Outcome::Delivered if batch.is_probe() => self.probe.clone(),
+            other => other,
+        };
         for record in batch.records.iter().filter(|_| outcome == Outcome::Delivered) {
             assert!(
                 self.last_of_key.insert(record.key, number(record)) < Some(number(record)),

@@ -65,12 +65,13 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table() {
         "slow",
         "insert into slow values (sleep(8 * ${item}))",
     );
-    resource.blame_only_bad_rows(run, |table, condition| {
+    let trigger = |time: &str, table: &str, condition: &str| {
         format!(
-            "delimiter //\ncreate trigger refuse_{table} before insert on {table} for each row
+            "delimiter //\ncreate trigger refuse_{table} {time} insert on {table} for each row
              if {condition} then signal sqlstate '45000'; end if //"
         )
-    });
+    };
+    resource.blame_only_bad_rows(run, trigger, "on duplicate key update id = id");
     gives_up_a_record(&node, "slow");
 }
 

@@ -80,7 +80,6 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
         "create table denied (v int); alter default privileges grant all on tables to broker;
          create table parted (v int) partition by range (v); create table secured (v int); alter table secured enable row level security;
          create table slow (v int); create table unreplicated (v int primary key);
-         create function refuse() returns trigger language plpgsql as $$ begin raise exception 'no'; end $$;
          create function replicate() returns trigger language plpgsql as $$ begin set local synchronous_commit = on; return new; end $$;
          create trigger replicate before insert on unreplicated for each row execute function replicate()",
     );
@@ -102,9 +101,16 @@ fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table_a_privilege
     }
     resource.blame_only_bad_rows(
         |sql| db.sql(sql),
-        |table, condition| {
-            format!("create trigger refuse before insert on {table} for each row when ({condition}) execute function refuse()")
+        |time, table, condition| {
+            // A deferred trigger runs latest of all.
+            let (kind, deferred) = if time == "after" { ("constraint", "initially deferred") } else { ("", "") };
+            format!(
+                "create function refuse_{table}() returns trigger language plpgsql as
+                 $$ begin if {condition} then raise exception 'no'; end if; return new; end $$;
+                 create {kind} trigger refuse {time} insert on {table} {deferred} for each row execute function refuse_{table}()"
+            )
         },
+        "on conflict do nothing",
     );
     gives_up_a_record(&node, "slow");
     ["denied", "parted", "secured", "standby"].into_iter().for_each(|id| keeps_its_records(&node, id));

@@ -7,7 +7,7 @@ import { ask, note } from "../../parts/dialog.js";
 import { Facts } from "../../parts/page.js";
 import { t } from "../../words.js";
 
-/** @typedef {{ clients: number, sessions: number, delayed: number, retained?: number }} Loss Members keep retained messages of one that leaves. */
+/** @typedef {{ clients: number, sessions: number, delayed: number, retained?: number, records?: number }} Loss Members keep retained messages of one that leaves. */
 
 /** Everything that a node gives up when it joins or leaves. @param {{ loss: Loss }} props */
 const Losses = ({ loss }) => html`
@@ -17,6 +17,7 @@ const Losses = ({ loss }) => html`
       [t("Sessions deleted"), number(loss.sessions)],
       [t("Delayed messages deleted"), number(loss.delayed)],
       ...(loss.retained === undefined ? [] : [[t("Retained messages deleted"), number(loss.retained)]]),
+      ...(loss.records ? [[t("Waiting records of rules"), number(loss.records)]] : []),
     ]}
   />
 `;
@@ -40,6 +41,7 @@ async function send(path, body, done, then) {
   note(data?.result === "ignored" ? t("There was nothing to do.") : done);
   if (untold)
     note(t("Not told yet: {nodes}. Until then this node counts as stopped there.", { nodes: untold }), { isError: true });
+  if (data?.dropped_records) note(t("Dropped records of rules: {count}", { count: data.dropped_records }), { isError: true });
   then();
 }
 

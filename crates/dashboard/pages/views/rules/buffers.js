@@ -7,6 +7,7 @@ import { html } from "../../html.js";
 import { nodeLink } from "../../parts/names.js";
 import { Badge, Card, Page, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
+import { translated } from "../../reported.js";
 import { href } from "../../route.js";
 import { t } from "../../words.js";
 import { total } from "./data.js";
@@ -23,6 +24,9 @@ import { LastErrors, meanDelay, oldest } from "./flow.js";
 /** The largest page of the API. */
 const ROWS_MAX = 10_000;
 
+/** The name of an action's buffer has generated ids. @param {string} name @param {OfNode[]} [nodes] @returns {string} */
+const titleOf = (name, nodes = []) => translated(nodes.find((one) => one.title)?.title ?? name);
+
 export function Buffers() {
   /** @type {Live<OfNode[]>} */
   const found = useAnswer("buffers", { _limit: ROWS_MAX });
@@ -30,7 +34,8 @@ export function Buffers() {
   const byName = new Map();
   for (const one of found.data ?? []) byName.set(one.name, [...(byName.get(one.name) ?? []), one]);
   const rows = [...byName].map(([name, metrics]) => ({ name, metrics }));
-  const link = (/** @type {Row} */ { name }) => html`<a href=${href(["rules", "buffers", name])}>${name}</a>`;
+  const link = (/** @type {Row} */ { name, metrics }) =>
+    html`<a href=${href(["rules", "buffers", name])} title=${name}>${titleOf(name, metrics)}</a>`;
   return html`
     <${State} of=${found} />
     <${Silent} silent=${found.meta?.silent} />
@@ -47,7 +52,7 @@ export function BufferPage({ name }) {
   const found = useAnswer(path, {}, { every: 2000 });
   const rows = found.data?.map((one) => ({ name: one.node, metrics: [one] }));
   return html`
-    <${Page} title=${name}>
+    <${Page} title=${titleOf(name, found.data)}>
       <p class="message"><a href=${href(["rules", "buffers"])}>${t("All buffers")}</a></p>
       <${State} of=${found} />
       <${Silent} silent=${found.meta?.silent} />

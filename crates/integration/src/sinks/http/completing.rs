@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::request::Head;
-use crate::delivery::{BoxFuture, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, Outcome, Probed, Record, Sink, SinkLimits};
 
 pub struct Completing {
     pub head: Head,
@@ -34,7 +34,7 @@ impl Sink for Completing {
         self.http.check()
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
         self.http.probe()
     }
 

@@ -254,6 +254,6 @@ async fn a_server_that_was_silent_has_to_answer_a_probe() {
     sink.was_silent.store(true, Ordering::Relaxed);
     assert!(sink.probe().await.is_err());
     server.answer.lock().0 = 501;
-    assert_eq!(sink.probe().await, Ok(()));
+    assert_eq!(sink.probe().await, Ok(crate::delivery::Probed::Answers));
     assert!(server.requests.lock()[1].starts_with("OPTIONS /in HTTP/1.1"));
 }

@@ -133,5 +133,5 @@ async fn only_an_answer_that_blames_a_point_rejects_it() {
     assert_eq!(sink.check().await, Ok(()));
     assert!(sink.probe().await.is_err() && server.requests.lock().last().unwrap().ends_with("m f=1i 0"));
     *server.answer.lock() = (204, String::new());
-    assert_eq!(sink.probe().await, Ok(()));
+    assert_eq!(sink.probe().await, Ok(crate::delivery::Probed::Writes));
 }

@@ -7,7 +7,7 @@ use connectors::kafka::{Cluster, Outgoing, Probe, Producer, ProducerOptions, Rep
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
 use crate::sinks::data::{FOREIGN, Format, Reader};
 use crate::sinks::witness::Witness;
 
@@ -58,6 +58,7 @@ impl KafkaSink {
         match report {
             Report::Delivered => Outcome::Delivered,
             Report::Unavailable(why) => Outcome::Retry(why),
+            Report::TimedOut(why) => Outcome::Failed(why),
             Report::Failed(why) => Outcome::Blocked(why),
             Report::NoTopic(why) => {
                 self.missing.lock().insert(topic.to_owned(), (Instant::now(), why.clone()));
@@ -96,9 +97,9 @@ impl Sink for KafkaSink {
     }
 
     /// The topic of the last delivered record has to exist still.
-    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
         let topics = Vec::from_iter(self.witness.data().and_then(|topic| String::from_utf8(topic).ok()));
-        Box::pin(async move { self.probe.check_topics(&topics).await })
+        Box::pin(async move { self.probe.check_topics(&topics).await.map(|()| Probed::Answers) })
     }
 
     fn limits(&self) -> SinkLimits {

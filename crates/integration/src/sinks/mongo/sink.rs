@@ -62,6 +62,10 @@ impl MongoSink {
                 Err(Stop::At { index, fault, .. }) => (index, Some(outcome(fault))),
                 // The server does not say which document it means.
                 Err(Stop::Unconfirmed(Fault::BadAnswer(_))) if next.len() > 1 => (0, None),
+                Err(Stop::TimedOut(why)) => {
+                    outcomes.resize(done + next.len(), Outcome::Failed(why));
+                    break;
+                }
                 // The server has refused the command, not a document.
                 Err(Stop::Unconfirmed(Fault::BadQuery(why))) => (0, Some(Outcome::Blocked(why))),
                 Err(Stop::Unconfirmed(fault)) => (0, Some(outcome(fault))),

@@ -81,19 +81,24 @@ impl Store for Files {
     async fn put(&self, object: Object) -> Outcome {
         let put = |directory: &Directory| {
             directory.check()?;
-            match directory.put(object) {
-                // The other folders may be writable.
-                Err(why) if why.kind() == io::ErrorKind::PermissionDenied => {
-                    Ok(Outcome::Blocked(format!("{}: {why}", directory.path.display())))
-                }
-                other => other,
-            }
+            Ok(directory.put(object).unwrap_or_else(|why| outcome_of(&why, &directory.path)))
         };
         self.run(put).await.unwrap_or_else(Outcome::Retry)
     }
 
     async fn check(&self) -> Result<(), String> {
         self.run(Directory::check).await
+    }
+}
+
+/// The outcome for an error of a write. A name that cannot be a folder is rejected before that.
+pub(super) fn outcome_of(error: &io::Error, directory: &Path) -> Outcome {
+    let cause = format!("{}: {error}", directory.display());
+    // The other folders may be writable.
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        Outcome::Blocked(cause)
+    } else {
+        Outcome::Retry(cause)
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use connectors::http::{Api, Reply};
+use connectors::http::{Api, Reply, is_time_out};
 use md5::{Digest, Md5};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use tokio::task::spawn_blocking;
@@ -111,6 +111,7 @@ impl Store for S3 {
     async fn put(&self, object: Object) -> Outcome {
         let reply = match self.upload(object).await {
             Ok(reply) => reply,
+            Err(why) if is_time_out(&why) && self.check().await.is_ok() => return Outcome::Failed(why),
             Err(why) => return Outcome::Retry(why),
         };
         // The status does not tell: an expired token and a wrong region are 400 too.

@@ -153,3 +153,26 @@ async fn the_code_of_an_answer_of_s3_decides() {
         assert_eq!(sink.check().await.is_ok(), code == "AccessDenied");
     }
 }
+
+#[tokio::test]
+async fn a_time_out_may_be_that_of_its_object_only_if_the_bucket_answers() {
+    let server = MockServer::start(200).await;
+    let config =
+        s3_config(json!({"url": format!("http://127.0.0.1:{}", server.port), "request_timeout": "2s"}));
+    let sink = (BACKEND_S3.open)(&config, &Environment::new("n", "unused".as_ref())).unwrap();
+    let batch = [record(&templates(json!({})), "hangs").unwrap()];
+    *server.answer.lock() = (200, "<ListBucketResult/>".into());
+    assert!(matches!(sink.send(0, &batch).await[..], [Outcome::Failed(_)]));
+    *server.answer.lock() = (503, String::new());
+    assert!(matches!(sink.send(0, &batch).await[..], [Outcome::Retry(_)]));
+}
+
+#[test]
+fn a_missing_right_blocks_a_file_and_trouble_of_the_disk_repeats_it() {
+    use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, StorageFull};
+    let class = |kind: std::io::ErrorKind| super::files::outcome_of(&kind.into(), Path::new("d"));
+    assert!(matches!(
+        [PermissionDenied, StorageFull, ReadOnlyFilesystem].map(class),
+        [Outcome::Blocked(_), Outcome::Retry(_), Outcome::Retry(_)]
+    ));
+}

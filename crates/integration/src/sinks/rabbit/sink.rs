@@ -52,6 +52,9 @@ impl RabbitSink {
                 }
             }
             Err(Error::Connection(why)) => outcomes.fill(Outcome::Retry(why)),
+            Err(Error::TimedOut(why)) => {
+                chosen.iter().for_each(|(index, _)| outcomes[*index] = Outcome::Failed(why.clone()))
+            }
             Err(Error::Channel(why)) => outcomes.fill(Outcome::Blocked(why)),
             Err(Error::TooLarge(why)) => outcomes[*largest] = Outcome::Rejected(why),
         }

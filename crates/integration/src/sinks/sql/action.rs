@@ -8,7 +8,7 @@ use std::sync::Arc;
 use connectors::sql::ParameterKind;
 use rules::{Escape, Template, Value};
 
-use super::sink::{ID_MARK, SqlSink, Target};
+use super::sink::{ID_HEAD, Latest, SqlSink, Target};
 use super::syntax::{Parsed, Place, parse};
 use crate::component::{Encoder, Origin};
 use crate::delivery::{Sink, order_key};
@@ -17,8 +17,7 @@ use crate::form::Params;
 use crate::sinks::data::{Format, Writer};
 
 struct SqlEncoder<T> {
-    statement: String,
-    placeholders: [u8; 8],
+    latest: Latest,
     parameters: Vec<Source>,
     /// The placeholders of all [`Source::Value`]. As one template they share the scan of a payload.
     values: Template,
@@ -42,6 +41,7 @@ pub(super) fn compile<T: Target>(
         parse(params.text("sql"), T::DIALECT).map_err(|why| format!("sql: {why}"))?;
     let templates: Vec<_> = parameters.iter().map(|(template, _)| template.as_str()).collect();
     let placeholders = order_key(templates.join("\0").as_bytes()).to_be_bytes();
+    let id_places = (0..templates.len()).filter(|at| templates[*at] == "${record_id}").collect();
     let mut values = String::new();
     let source = |(template, place): (String, Place)| {
         let name = template.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
@@ -52,8 +52,7 @@ pub(super) fn compile<T: Target>(
         Ok(Source::Value(place))
     };
     Ok(Box::new(SqlEncoder::<T> {
-        statement,
-        placeholders,
+        latest: Latest { statement, placeholders, id_places },
         parameters: parameters.into_iter().map(source).collect::<Result<_, _>>()?,
         values: Template::new(&values, Escape::Plain)?,
         is_missing_null: params.flag("sql_insert_null"),
@@ -64,8 +63,8 @@ pub(super) fn compile<T: Target>(
 impl<T: Target> Encoder for SqlEncoder<T> {
     fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let mut record = Writer::new(T::FORMAT, out);
-        record.part(self.statement.as_bytes());
-        record.part(&self.placeholders);
+        record.part(self.latest.statement.as_bytes());
+        record.part(&self.latest.placeholders);
         let mut values = self.values.values(result);
         self.parameters.iter().try_for_each(|source| {
             record.part_with(|out| match source {
@@ -81,14 +80,14 @@ impl<T: Target> Encoder for SqlEncoder<T> {
             })
         })?;
         if T::FORMAT == Format::ClickHouse {
-            record.part_with(|out| out.extend([ID_MARK].iter().chain(&origin.record_id.0)));
+            record.part_with(|out| out.extend(ID_HEAD.iter().chain(&origin.record_id.0)));
         }
         Ok(())
     }
 
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         match (&*resource as &dyn Any).downcast_ref::<SqlSink<T>>() {
-            Some(sink) => Arc::new(sink.for_action(&self.statement, self.placeholders)),
+            Some(sink) => Arc::new(sink.for_action(self.latest.clone())),
             // The resource could not be opened.
             None => resource,
         }

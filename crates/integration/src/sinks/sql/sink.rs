@@ -11,23 +11,25 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::lexer::Dialect;
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use super::probe::RowProbe;
+use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
 use crate::sinks::data::{FOREIGN, Format, Reader};
-use crate::sinks::witness::Witness;
 
 /// After a deadlock an action writes one batch at a time for so long. Its lanes would deadlock again and again.
 const SERIAL_TIME: Duration = Duration::from_secs(600);
 /// An error may quote a whole payload.
 const CAUSE_CHARACTERS_MAX: usize = 400;
-/// Begins the part with the id of a record. It is no kind of parameter, so release 0.3 ends the row there.
-pub(super) const ID_MARK: u8 = 0xff;
+/// Begins the last part of a ClickHouse record: a byte that is no kind of parameter, so that release 0.3 ends the row there, and the
+/// number of the format of this part. In format 1 the id of the record follows. A part of another format is left out.
+pub(super) const ID_HEAD: [u8; 2] = [0xff, 1];
 
 /// The connections to a database.
 pub(super) trait Target: Send + Sync + 'static {
     const FORMAT: Format;
     const DIALECT: Dialect;
 
-    /// Commits the first rows within a time limit, and returns their number. Without rows it checks the statement.
+    /// Commits the first rows within a time limit, and returns their number. Without rows it checks the statement. See also
+    /// [`Rows::is_trial`].
     fn write(&self, rows: &Rows<'_>) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     fn check(&self) -> impl Future<Output = Result<(), String>> + Send;
@@ -38,35 +40,41 @@ pub(super) trait Target: Send + Sync + 'static {
     }
 }
 
+/// The statement that an action has now. Waiting records may have earlier ones.
+#[derive(Clone, Default)]
+pub(super) struct Latest {
+    pub statement: String,
+    /// The hash of its placeholders.
+    pub placeholders: [u8; 8],
+    /// The indexes of the parameters that are `${record_id}`.
+    pub id_places: Vec<usize>,
+}
+
 pub(super) struct SqlSink<T> {
     target: Arc<T>,
     lanes: usize,
-    /// The statement that the action has now, and the hash of its placeholders. Waiting records may have earlier ones.
-    latest: Option<(String, [u8; 8])>,
+    /// `None` in the sink of the resource itself.
+    latest: Option<Latest>,
     last_conflict: Mutex<Option<Instant>>,
     serial: Semaphore,
-    witness: Arc<Witness>,
-    /// The witnesses of the resource's actions, by their statements. An action keeps its own when its rule is edited.
-    witnesses: Mutex<HashMap<String, Weak<Witness>>>,
+    probe: Arc<RowProbe>,
+    /// The probes of the resource's actions, by their statements. An action keeps its own when its rule is edited.
+    probes: Mutex<HashMap<String, Weak<RowProbe>>>,
 }
 
 impl<T: Target> SqlSink<T> {
     pub fn new(target: Arc<T>, lanes: usize) -> SqlSink<T> {
-        let (last_conflict, witness, witnesses) = Default::default();
-        SqlSink { target, lanes, latest: None, last_conflict, serial: Semaphore::new(1), witness, witnesses }
+        let (last_conflict, probe, probes) = Default::default();
+        SqlSink { target, lanes, latest: None, last_conflict, serial: Semaphore::new(1), probe, probes }
     }
 
     /// Returns the sink of one action. It shares the connections.
-    pub fn for_action(&self, statement: &str, placeholders: [u8; 8]) -> SqlSink<T> {
-        let mut witnesses = self.witnesses.lock();
-        witnesses.retain(|_, witness| witness.strong_count() > 0);
-        let witness = witnesses.get(statement).and_then(Weak::upgrade).unwrap_or_default();
-        witnesses.insert(statement.to_owned(), Arc::downgrade(&witness));
-        SqlSink {
-            latest: Some((statement.to_owned(), placeholders)),
-            witness,
-            ..SqlSink::new(self.target.clone(), self.lanes)
-        }
+    pub fn for_action(&self, latest: Latest) -> SqlSink<T> {
+        let mut probes = self.probes.lock();
+        probes.retain(|_, probe| probe.strong_count() > 0);
+        let probe = probes.get(&latest.statement).and_then(Weak::upgrade).unwrap_or_default();
+        probes.insert(latest.statement.clone(), Arc::downgrade(&probe));
+        SqlSink { latest: Some(latest), probe, ..SqlSink::new(self.target.clone(), self.lanes) }
     }
 
     /// Returns outcomes for the first records.
@@ -85,7 +93,9 @@ impl<T: Target> SqlSink<T> {
         }
         match written {
             Ok(count) => {
-                batch[..count].last().into_iter().for_each(|last| self.witness.keep(&last.data));
+                if let Some((last, latest)) = batch[..count].last().zip(self.latest.as_ref()) {
+                    self.probe.keep(&*self.target, latest, &last.data).await;
+                }
                 vec![Outcome::Delivered; count]
             }
             Err(error) => vec![self.outcome(error, &rows).await; rows.count()],
@@ -94,11 +104,11 @@ impl<T: Target> SqlSink<T> {
 
     /// The latest statement, if that of some rows has failed and their values fit both.
     fn correction(&self, error: &WriteError, first: &Record, rows: &Rows<'_>) -> Option<Statement<'_>> {
-        let (latest, placeholders) = self.latest.as_ref().filter(|(latest, _)| latest != rows.statement.0)?;
+        let latest = self.latest.as_ref().filter(|latest| latest.statement != rows.statement.0)?;
         let is_final =
             error.class == ErrorClass::Statement || (error.class == ErrorClass::Value && rows.count() == 1);
-        (is_final && Reader::new(T::FORMAT, &first.data)?.nth(1)? == placeholders)
-            .then_some(Statement(latest))
+        (is_final && Reader::new(T::FORMAT, &first.data)?.nth(1)? == latest.placeholders)
+            .then_some(Statement(&latest.statement))
     }
 
     async fn outcome(&self, error: WriteError, rows: &Rows<'_>) -> Outcome {
@@ -123,7 +133,8 @@ impl<T: Target> SqlSink<T> {
             ErrorClass::Statement | ErrorClass::Denied | ErrorClass::Timeout => Outcome::Blocked(cause),
             // A table without a policy takes no row, which only a probe with a witness would show.
             ErrorClass::Raised
-                if error.why.contains("row-level security") && self.witness.data().is_none() =>
+                if error.why.contains("row-level security")
+                    && self.latest.as_ref().is_none_or(|latest| self.probe.row::<T>(latest).is_none()) =>
             {
                 Outcome::Blocked(cause)
             }
@@ -131,27 +142,9 @@ impl<T: Target> SqlSink<T> {
         }
     }
 
-    /// Writes the last delivered row again, and rolls it back. Without one the server checks the statement.
-    async fn try_a_row(&self) -> Result<(), String> {
-        self.target.check().await?;
-        let Some((latest, _)) = &self.latest else { return Ok(()) };
-        // ClickHouse has no rollback, and a procedure may commit by itself.
-        let is_call = latest.split_whitespace().next().is_some_and(|word| word.eq_ignore_ascii_case("call"));
-        let witness = self.witness.data().filter(|_| T::FORMAT != Format::ClickHouse && !is_call);
-        let rows =
-            leading_rows(T::FORMAT, witness.as_deref().into_iter()).filter(|rows| rows.statement.0 == latest);
-        let mut rows = rows.unwrap_or_else(|| Rows::new(Statement(latest)));
-        rows.is_trial = true;
-        match self.target.write(&rows).await {
-            // The row may break a unique key now. That is checked after privileges, locks and most triggers.
-            Err(error) if error.class != ErrorClass::Value => Err(error.why),
-            _ => Ok(()),
-        }
-    }
-
     /// True if the action has another statement now, which the server accepts. Records with a typo would block it for ever.
     async fn is_corrected(&self, failed: Statement<'_>) -> bool {
-        match self.latest.as_ref().map(|(latest, _)| Statement(latest)) {
+        match self.latest.as_ref().map(|latest| Statement(&latest.statement)) {
             Some(latest) if latest != failed => self.target.write(&Rows::new(latest)).await.is_ok(),
             _ => false,
         }
@@ -171,8 +164,12 @@ impl<T: Target> Sink for SqlSink<T> {
         Box::pin(self.target.check())
     }
 
-    fn probe(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(self.try_a_row())
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+        Box::pin(async {
+            self.target.check().await?;
+            let Some(latest) = &self.latest else { return Ok(Probed::Answers) };
+            self.probe.run(&*self.target, latest).await.map_err(|error| error.why)
+        })
     }
 
     fn limits(&self) -> SinkLimits {
@@ -200,8 +197,7 @@ pub(super) fn leading_rows<'a>(format: Format, records: impl Iterator<Item = &'a
     let (statement, placeholders) = (first.next_text()?, first.next()?);
     let mut rows = Rows::new(Statement(statement));
     for mut parts in records {
-        let id =
-            (format == Format::ClickHouse).then(|| parts.clone().skip(2).last()?.strip_prefix(&[ID_MARK]));
+        let id = (format == Format::ClickHouse).then(|| parts.clone().skip(2).last()?.strip_prefix(&ID_HEAD));
         if !parts.by_ref().take(2).eq([statement.as_bytes(), placeholders])
             || !rows.push(parts.map_while(Parameter::decode))
         {

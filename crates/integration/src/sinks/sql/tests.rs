@@ -10,13 +10,14 @@ use serde_json::json;
 use super::action::compile;
 use super::clickhouse;
 use super::lexer::Dialect::{self, ClickHouse, Mysql, Postgresql};
-use super::sink::{SqlSink, Target, leading_rows};
+use super::sink::{Latest, SqlSink, Target, leading_rows};
 use super::syntax::parse;
 use crate::component::Origin;
-use crate::delivery::{Outcome, Record, Sink};
+use crate::delivery::{Outcome, Probed, Record, Sink};
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::sinks::data::{FOREIGN, Format};
+use crate::sinks::mock_server::{MockServer, params};
 
 /// A database that lacks the table `typo`.
 struct Fake;
@@ -54,7 +55,8 @@ fn record<T: Target>(sql: &str, payload: &str) -> Vec<u8> {
 
 fn send(latest: &str, batch: &[&[u8]]) -> Vec<Outcome> {
     let batch: Vec<_> = batch.iter().map(|data| Record::new(0, Epoch(0), data)).collect();
-    SqlSink::new(Arc::new(Fake), 1).for_action(latest, [0; 8]).send(0, &batch).now_or_never().unwrap()
+    let latest = Latest { statement: latest.into(), ..Latest::default() };
+    SqlSink::new(Arc::new(Fake), 1).for_action(latest).send(0, &batch).now_or_never().unwrap()
 }
 
 /// `?` is a parameter, and `|` encloses the row that is repeated.
@@ -196,8 +198,11 @@ fn only_a_repeated_batch_has_the_same_token_for_clickhouse() {
         );
         assert_eq!(sent(&data), text);
         assert_ne!(sent(&[&data[..data.len() - 1], &[1]].concat()), text);
-        let of_0_3 = &data[..data.len() - 4 - 1 - 12];
-        assert!(sent(of_0_3) != sent(of_0_3) && sent(of_0_3).ends_with(end));
+        let (of_0_3, id) = data.split_at(data.len() - 4 - 2 - 12);
+        assert_eq!(id[..6], [0, 0, 0, 14, 0xff, 1]);
+        for without_id in [of_0_3, &[of_0_3, &[0, 0, 0, 3, 0xff, 2, 9]].concat()] {
+            assert!(sent(without_id) != sent(without_id) && sent(without_id).ends_with(end));
+        }
     }
 }
 
@@ -212,4 +217,27 @@ fn errors_of_clickhouse_are_known_by_their_codes() {
     ] {
         assert_eq!(clickhouse::class_of(&Reply { status, body: body.into() }), class, "{body}");
     }
+}
+
+#[tokio::test]
+async fn an_answer_of_clickhouse_decides_whether_its_rows_may_be_bad() {
+    let server = MockServer::start(200).await;
+    let address = json!({"server": format!("http://127.0.0.1:{}", server.port)});
+    let config = params(clickhouse::BACKEND_CLICKHOUSE.fields, address, json!({"request_timeout": "60s"}));
+    let sink =
+        (clickhouse::BACKEND_CLICKHOUSE.open)(&config, &Environment::new("n", "unused".as_ref())).unwrap();
+    let batch =
+        [Record::new(0, Epoch(0), &record::<clickhouse::ClickHouse>("insert into t values (${p})", "x"))];
+    for (status, body, expected) in [
+        (400, "Code: 27. Cannot parse input", "BatchRejected"),
+        (404, "Code: 60. The table does not exist", "Blocked"),
+        (500, "Code: 252. Too many parts", "Retry"),
+        (500, "Code: 99999. Something new", "Failed"),
+    ] {
+        *server.answer.lock() = (status, body.into());
+        assert!(format!("{:?}", sink.send(0, &batch).await[0]).starts_with(expected), "{body}");
+    }
+    assert!(sink.probe().await.is_err());
+    *server.answer.lock() = (200, "1".into());
+    assert_eq!(sink.probe().await, Ok(Probed::Answers));
 }
