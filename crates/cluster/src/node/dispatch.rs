@@ -86,7 +86,11 @@ impl Node {
                     peer.is_stopping = true;
                 }
             }
-            _ if !self.is_cluster_peer(from) => {}
+            _ if !self.is_cluster_peer(from) => {
+                if let Some(peer) = self.peers.get_mut(&from) {
+                    peer.has_dropped_casts |= kind == frame::CAST;
+                }
+            }
             frame::STAY_APART => {
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.is_apart = true;

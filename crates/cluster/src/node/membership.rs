@@ -28,6 +28,14 @@ impl Node {
         if id == self.local.id {
             return;
         }
+        if before.is_none() && state == State::Member && name == self.local.name {
+            // An earlier join of this host has reached only a node that was away at the next one.
+            if let Some(twin) = self.local.members.find(id).cloned() {
+                let stamp = self.clock.tick(self.local.id, Some(twin.stamp), self.now);
+                self.local.members.merge(Member { state: State::Cleaned, stamp, ..twin });
+            }
+            return;
+        }
         let was_member = before.as_ref().is_some_and(|before| before.state == State::Member);
         match (was_member, state == State::Member) {
             (true, true) => {
@@ -39,6 +47,10 @@ impl Node {
             (false, true) => {
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.is_greeted = false;
+                    // A new lane tells the node that its casts are lost, so it repeats them.
+                    if peer.has_dropped_casts && before.is_some_and(|before| before.state == State::Cleaned) {
+                        self.mark_down(id, DownReason::Silent, fx);
+                    }
                 }
                 self.reset_dial(&name);
                 fx.event(Event::Joined { id, name });

@@ -58,6 +58,8 @@ pub(crate) struct Peer {
     pub is_introduced: bool,
     /// Whether the exchange between members has started on the current lane.
     pub is_greeted: bool,
+    /// Whether casts on the current lane were dropped, as it did not count as a member.
+    pub has_dropped_casts: bool,
     /// Whether it stays apart after a partition.
     pub is_apart: bool,
     /// Whether it has announced that it stops.
@@ -105,6 +107,7 @@ impl Peer {
             running: false,
             is_introduced: false,
             is_greeted: false,
+            has_dropped_casts: false,
             is_apart: false,
             is_stopping: false,
             duplicate_at: None,
@@ -132,6 +135,7 @@ impl Peer {
     pub fn start_over(&mut self, epoch: u64) {
         self.lane = Lane::new(epoch, LIMITS);
         self.is_greeted = false;
+        self.has_dropped_casts = false;
         self.is_stopping = false;
         self.feed = Feed::default();
         self.map_sync.clear();

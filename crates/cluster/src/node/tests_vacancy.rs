@@ -157,3 +157,20 @@ fn a_leave_names_an_unreachable_member_once_although_it_was_replaced_before() {
     assert_eq!(harness.command_and_wait(0, Command::Leave), Outcome::Done);
     assert_eq!(harness.node(0).pending_leave_notices(former), [harness.hosts[1].name.clone()]);
 }
+
+#[test]
+fn a_host_that_has_joined_twice_through_different_members_is_listed_once() {
+    for seed in seeds(5) {
+        let mut harness = cluster(3, seed);
+        harness.kill(1);
+        replace(&mut harness, 2);
+        assert_eq!(harness.join(2, 0), Outcome::Done);
+        harness.kill(0);
+        harness.start(1);
+        replace(&mut harness, 2);
+        assert_eq!(harness.join(2, 1), Outcome::Done);
+        harness.start(0);
+        harness.run(6_000);
+        harness.assert_one_cluster(&[0, 1, 2]);
+    }
+}
