@@ -189,8 +189,12 @@ pub(crate) struct SessionRequest {
 
 impl SessionRequest {
     /// Puts the request in place of the next one, unless that has the newer claim. Returns the one that gets nothing.
+    /// A request may come twice, after an interruption of the link.
     pub(crate) fn replace(self, next: &mut Option<SessionRequest>) -> Option<SessionRequest> {
-        if next.is_some_and(|known| known.stamp > self.stamp) { Some(self) } else { next.replace(self) }
+        if next.is_some_and(|known| known.stamp > self.stamp) {
+            return Some(self);
+        }
+        next.replace(self).filter(|known| (known.from, known.request) != (self.from, self.request))
     }
 }
 

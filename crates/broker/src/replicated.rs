@@ -14,9 +14,10 @@
 //! | `rezoning` | new limits for absent sessions |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
-//! | `outbox`, `patience`, `feed`, `switch_back` | the side of a shard, whose inputs are in `attach`, `replicate`, `fetch`, `adopt` and `switch_back` of `shard/` |
+//! | `outbox`, `attachment`, `wait`, `patience`, `feed`, `switch_back` | the side of a shard, whose inputs are in `attach`, `replicate`, `fetch`, `adopt` and `switch_back` of `shard/` |
 
 pub(crate) mod admission;
+pub(crate) mod attachment;
 mod backlog;
 mod buffer_query;
 mod buffers;
@@ -52,6 +53,7 @@ pub(crate) mod switch_back;
 mod table;
 pub(crate) mod trail;
 pub(crate) mod unreleased;
+pub(crate) mod wait;
 mod walk;
 
 pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};

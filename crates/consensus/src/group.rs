@@ -29,7 +29,7 @@ use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
 use crate::id::{Dice, GroupId, Rack, ReplicaId};
 use crate::journal::Journal;
 use crate::ledger::{Ledger, Proposal};
-use crate::lineage::Lineage;
+use crate::lineage::{Lineage, Usage};
 use crate::notes::{Heard, Moment, Notes};
 use crate::peers::Peers;
 use crate::proposals::{Proposals, Purpose};
@@ -239,9 +239,6 @@ impl<M: Machine, T> Group<M, T> {
         T: Purpose,
     {
         let is_for_client = tag.is_for_client() && !bytes.is_empty();
-        if is_for_client {
-            self.note_use();
-        }
         self.proposals.push(Some(tag), self.applied(), bytes, is_for_client);
     }
 
@@ -421,8 +418,12 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn send_proposals(&mut self, now: Now) {
-        let (Some(engine), Some(leader)) = (&self.engine, self.leader(now)) else { return };
-        let Setup { node, run, .. } = self.setup;
+        let Some(leader) = self.leader(now) else { return };
+        // Proposals that only wait are no use of this history: they go to the next one if it is replaced.
+        if self.lineage.usage < Usage::Served && self.proposals.has_work_of_clients() {
+            self.note_use();
+        }
+        let (Some(engine), Setup { node, run, .. }) = (&self.engine, self.setup) else { return };
         while let Some((number, waiting)) = self.proposals.next(engine.term(), now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {

@@ -73,6 +73,13 @@ impl Lineage {
         Some((group, index))
     }
 
+    /// True if this history, `own`, began alone, and the other node has begun `other` in the same way.
+    pub fn is_rival(&self, own: GroupId, other: GroupId) -> bool {
+        self.founding.is_some_and(|founding| founding.without.is_some())
+            && other != own
+            && self.ancestors.iter().all(|Prefix(ancestor, _)| *ancestor != other)
+    }
+
     /// Damaged entries of the log `of` are skipped, so the state is not that of the log any more. Returns the least of all
     /// histories, which any other one replaces.
     pub fn leave_gap(&mut self, of: GroupId) -> GroupId {

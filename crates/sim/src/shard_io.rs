@@ -122,6 +122,8 @@ pub struct ShardIo {
     pub to_siblings: Vec<(u16, Vec<u8>)>,
     /// Tickets of retained and delayed messages that are being written to disk.
     pub storing: Vec<Ticket>,
+    /// Retained messages that the shard has written, for the trace.
+    pub retained: Vec<(Message, Option<Stamp>)>,
     /// New delayed messages.
     pub delayed: Vec<(delayed::Key, Message)>,
     pub rule: Option<Rule>,
@@ -138,6 +140,7 @@ impl ShardIo {
             lanes_in: BTreeMap::new(),
             to_control: Vec::new(),
             to_siblings: Vec::new(),
+            retained: Vec::new(),
             storing: Vec::new(),
             delayed: Vec::new(),
             rule: None,
@@ -266,8 +269,10 @@ impl Effects for ShardEffects<'_> {
             }
             None => self.node.write(RETAINED, key, value, self.now, self.control),
         }
+        let stamp = self.retained_stamp(view.topic);
         self.io.storing.push(ticket);
-        (Wait::Later, self.control.store.retained.stamp(view.topic))
+        self.io.retained.push((message.clone(), stamp));
+        (Wait::Later, stamp)
     }
 
     fn retained_stamp(&self, topic: &str) -> Option<Stamp> {

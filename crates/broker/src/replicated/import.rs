@@ -206,7 +206,10 @@ fn put_session(out: &mut Vec<u8>, session: &Session, fork: Fork, at: Position) {
     let terms = Terms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
     // The other side knows the will of an earlier connection.
     let mut will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
-    will.iter_mut().for_each(|will| End::before(at.unix).set_in(&mut will.message.0));
+    // The open will of an absent client has ended with an earlier process of its node, at an unknown time.
+    if let Some(will) = will.as_mut().filter(|_| session.is_attached()) {
+        End::before(at.unix).set_in(&mut will.message.0);
+    }
     // The client may hold these identifiers. It would take a later message with one of them for a repetition.
     let queue = session.queue();
     let held = queue.window.iter().filter(|item| item.qos() == 2);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::{Contents, NodeKey, Outlook};
-use mqtt::Message;
+use mqtt::{Epoch, Message};
 
 use super::admission::{Allowance, FilterSums, Scarcity};
 use super::id_filter::IdFilter;
@@ -186,7 +186,10 @@ pub(crate) enum Answer {
     /// The client id has no replicated session.
     NoSession,
     /// It may have one, or that was attached in an entry which this node had not seen: the connection has to attach it now.
-    AskAgain,
+    AskAgain {
+        /// The time of the CONNECT in that entry.
+        rival_at: Option<Epoch>,
+    },
     Attached(Box<Attached>),
 }
 

@@ -7,27 +7,22 @@ use cluster::Stamp;
 use config::SessionDurability;
 use consensus::Blob;
 use consensus::codec::{self, Raw};
-use mqtt::packet::AckKind;
-use mqtt::session::AckTicket;
 use mqtt::{Message, MessageRef, Now};
 
 use super::admission::{Allowance, FilterSums, Scarcity};
+use super::attachment::{Attachment, Unopened};
 use super::feed::{Feed, Fetches, Reader};
 use super::id_filter::IdFilter;
-use super::item::Delivery;
-use super::notice::{Attached, Backlog, Mode};
+use super::notice::Mode;
 use super::patience::Patience;
 use super::records::{self, Buffer};
-use super::request::{
-    Address, Batch, Change, Checked, Extension, Handle, Probe, Publisher, Request, withdraw,
-};
+use super::request::{Address, Batch, Change, Checked, Extension, Probe, Publisher, Request, withdraw};
 use super::run;
-use super::switch_back::{Overlap, Step, SwitchBack};
+use super::switch_back::{Step, SwitchBack};
 use super::trail::PublishedWills;
-use super::unreleased::Fingerprint;
-use crate::client::{Client, SessionRequest};
+use super::wait::{Pings, Release, Then, Wait};
+use crate::client::Client;
 use crate::drops::{DropReason, Drops};
-use crate::effects::Ticket;
 use crate::mailbox::Mailbox;
 use crate::routes::Table;
 use crate::shrink::Shrink;
@@ -44,115 +39,6 @@ const OVERHEAD_BYTES: usize = 96;
 /// Milliseconds that requests may stay here if nobody waits for them, and between two looks at the deadlines.
 const LAZY_MS: u64 = 20;
 const SWEEP_MS: u64 = 50;
-
-/// The replicated session of a connected client.
-pub(crate) struct Attachment {
-    pub handle: Handle,
-    /// Of its [`Address`].
-    pub serial: u64,
-    /// The positions behind the last message that has come from the Raft log, and behind the last one that may have been sent.
-    pub received: u64,
-    pub sent: u64,
-    /// Retained messages are in transit through the Raft log.
-    pub awaits_retained: bool,
-    /// The access rules have ended a subscription, for which the Raft log may have messages.
-    pub has_lost_permission: bool,
-    /// Messages that the connection has published in spite of a shortage.
-    pub spared: u8,
-    pub feed: Option<Box<Feed>>,
-    pub backlog: Backlog,
-    /// It has got messages of a shared group, which gives it more as it acknowledges them.
-    pub is_member: bool,
-    /// The Raft log has to learn when its messages of QoS 0 have left.
-    pub has_qos0: bool,
-    /// Set while the session goes back into memory.
-    pub switch: Option<Box<Overlap>>,
-    /// The QoS 2 messages that the client may repeat, and the last one that it has published.
-    pub doubtful: Box<[Fingerprint]>,
-    pub last_published: Fingerprint,
-}
-
-/// A session that the Raft log has attached, and that the shard has not opened yet.
-pub(crate) struct Unopened {
-    pub slot: u32,
-    pub attached: Box<Attached>,
-    /// Its deliveries so far.
-    pub items: Vec<Delivery>,
-}
-
-/// Something that a connection waits for.
-pub(crate) struct Wait {
-    pub batch: u64,
-    pub slot: u32,
-    /// Of the connection, or of the [`Address`] before it is accepted.
-    pub serial: u64,
-    pub since: Now,
-    pub until: Now,
-    /// [`Patience`] may let it last longer.
-    pub is_patient: bool,
-    pub then: Then,
-}
-
-pub(crate) enum Then {
-    /// Release the hold on the ticket of a PUBLISH.
-    Publish {
-        ack: AckTicket,
-        ticket: Ticket,
-    },
-    /// Take a PUBREC or a PUBREL.
-    Ack {
-        kind: AckKind,
-        id: u16,
-    },
-    Suback {
-        id: u16,
-        codes: Vec<u8>,
-    },
-    Unsuback {
-        id: u16,
-        codes: Vec<u8>,
-    },
-    /// Go on with retained messages.
-    Retained,
-    /// The answer must have come.
-    Attach,
-    /// Release the client id of a session that was given back.
-    Release(Arc<str>),
-    /// The same after a will, when all nodes have applied it.
-    ReleaseApplied(Arc<str>),
-    /// Read from the connection with this serial number again, when all nodes have applied the batch.
-    Read(u64),
-    /// Go on with the move of a session into the Raft log.
-    Adopt,
-}
-
-impl Then {
-    /// True if it waits for all nodes.
-    pub fn is_routed(&self) -> bool {
-        matches!(self, Then::Suback { .. } | Then::Adopt | Then::ReleaseApplied(_) | Then::Read(_))
-    }
-}
-
-/// A client id that stays claimed for an unconfirmed batch.
-#[derive(Default)]
-pub(crate) struct Release {
-    /// Of the wait.
-    pub serial: u64,
-    /// The batch leaves a session or a will in the Raft log, which the next connection has to find.
-    pub asks_log: bool,
-    /// The nodes that have asked for the client id.
-    pub requests: Vec<SessionRequest>,
-}
-
-/// The PINGREQ packets of a gateway's client that wait for its next message.
-#[derive(Clone, Copy)]
-pub(crate) struct Pings {
-    pub slot: u32,
-    /// The last batch before the latest of them.
-    pub batch: u64,
-    pub until: Now,
-    pub count: usize,
-}
 
 /// The wills that go to the Raft log, by the slots of their clients, and those that come from it.
 #[derive(Default)]

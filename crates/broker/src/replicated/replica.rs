@@ -254,7 +254,7 @@ impl Replica {
                 probe == Probe::Session || table[slot].queue().len() > 0 || has_work()
             };
             let may_exist = self.is_incomplete(now) || table.find(&id).is_some_and(is_it);
-            let answer = if may_exist { Answer::AskAgain } else { Answer::NoSession };
+            let answer = if may_exist { Answer::AskAgain { rival_at: None } } else { Answer::NoSession };
             self.group.machine_mut().tell(shard, Notice::Answer(address, answer));
         }
         if number > 0 {

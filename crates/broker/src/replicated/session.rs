@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use consensus::{NodeKey, Position, codec};
+use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
 use super::item::Item;
@@ -221,7 +222,7 @@ impl Session {
         self.will.iter_mut().for_each(|will| end.set_in(&mut will.message.0));
     }
 
-    /// A will is still open if release 0.3 has ended its connection, or a CONNECT has found the old node out of reach.
+    /// A will is still open if release 0.3 has ended its connection, or a merge.
     pub fn take_will(&mut self) -> Option<Box<Will>> {
         if let Presence::Detached { how: Parting::Disconnected, unix, .. } = self.presence {
             self.end_will(End::before(unix));
@@ -256,6 +257,11 @@ impl Session {
         self.subscriptions = all.into();
         old
     }
+}
+
+/// The time of the CONNECT that has these [`Facts`], by the clock of its node.
+pub(super) fn connected_at(mut facts: &[u8]) -> Option<Epoch> {
+    codec::take::<Facts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
 }
 
 fn limits(rules: Rules, mut facts: &[u8]) -> Limits {

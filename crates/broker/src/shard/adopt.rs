@@ -15,8 +15,8 @@ use crate::event::Cause;
 use crate::mailbox::QueuedMessage;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::Mode;
-use crate::replicated::outbox::Then;
 use crate::replicated::request::{Adopted, Checked, Request, Subscription};
+use crate::replicated::wait::Then;
 use crate::subscription::Options;
 
 /// Slots that are looked at in one sweep: 10,000 a second.

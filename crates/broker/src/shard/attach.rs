@@ -7,16 +7,17 @@ use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
 use mqtt::session::Inflight;
-use mqtt::{Now, Reason};
+use mqtt::{Epoch, Now, Reason};
 
 use super::Shard;
 use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
 use crate::mailbox::ANY_CLIENT;
 use crate::pending_conn::{PendingConn, WaitingConn};
+use crate::replicated::attachment::{Attachment, Unopened};
 use crate::replicated::notice::{Answer, Attached, Mode};
-use crate::replicated::outbox::{Attachment, Release, Then, Unopened};
 use crate::replicated::request::{Address, Attach, Change, Facts, Probe, QueueRules, Request, Rules, Terms};
+use crate::replicated::wait::{Release, Then};
 use crate::routes::shared;
 use crate::subscription::Options;
 
@@ -159,9 +160,9 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if let (Answer::AskAgain, Some(&mut Attaching { waiting: Some(_), since, .. })) =
+        if let (&Answer::AskAgain { rival_at }, Some(&mut Attaching { waiting: Some(_), since, .. })) =
             (&answer, self.attaching(slot, serial))
-            && (now.since(since) < RETRY_MS || self.is_still_newest(slot, since, now))
+            && (now.since(since) < RETRY_MS || self.is_still_newest(slot, since, rival_at, now))
         {
             return self.attach(slot, now, fx);
         }
@@ -169,8 +170,9 @@ impl Shard {
         if let (Answer::NoSession, Some(Attaching { probe: Probe::Queue, .. })) = (&answer, &attaching) {
             return self.give_up_attaching(slot, Reason::ServerBusy, fx);
         }
-        let waiting =
-            attaching.as_mut().and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain)));
+        let waiting = attaching
+            .as_mut()
+            .and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain { .. })));
         let Some(WaitingConn { pending, .. }) = waiting else {
             if attaching.is_some() {
                 self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
@@ -184,7 +186,7 @@ impl Shard {
         fx.resume(pending.conn);
         let is_present = match answer {
             Answer::Attached(attached) => self.open_attached(slot, serial, &pending, *attached, now, fx),
-            Answer::NoSession | Answer::AskAgain => {
+            Answer::NoSession | Answer::AskAgain { .. } => {
                 self.open(slot, &pending, None, now, fx);
                 false
             }
@@ -194,12 +196,14 @@ impl Shard {
     }
 
     /// True if this node has been in touch with the others since a CONNECT came. The claim of a newer one would have ended it.
-    /// A node that is alone has lost the connections of the other one, so its own CONNECT is the only one.
-    pub(super) fn is_still_newest(&self, slot: u32, since: Now, now: Now) -> bool {
+    /// A node that is alone has lost the connections of the other one, so its own CONNECT is the only one. Otherwise the clocks
+    /// decide, as they do between claims: `rival_at` is the time of the CONNECT that has got the session meanwhile.
+    pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
         let may_wait = self.may_wait(self.clients[slot].zone.session_quorum_wait, since, now);
         let is_steady = self.outbox.mode == Mode::Ready && self.outbox.disturbed_at < since;
         let is_in_touch = is_steady && self.settings.registry && !self.registry.is_cut();
-        may_wait && (is_in_touch || self.outbox.patience.is_alone())
+        let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
+        may_wait && (is_in_touch || self.outbox.patience.is_alone() || is_later)
     }
 
     /// Returns whether the session existed before.

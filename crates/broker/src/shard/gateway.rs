@@ -16,8 +16,8 @@ use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::event::{Cause, Event, Profile};
 use crate::replicated::notice::Mode;
-use crate::replicated::outbox::Pings;
 use crate::replicated::request::Change;
+use crate::replicated::wait::Pings;
 use crate::will::Will;
 
 impl Shard {

@@ -7,9 +7,9 @@ use mqtt::{MessageRef, Now, QoS};
 use super::Shard;
 use crate::client::State;
 use crate::effects::Effects;
-use crate::replicated::outbox::{Release, Then, Wait};
 use crate::replicated::request::{Address, Extension};
 use crate::replicated::trail::{LAG_MS, Log, Trail};
+use crate::replicated::wait::{Release, Then, Wait};
 
 impl Shard {
     /// Takes a message of a client that replicated sessions subscribe to. Returns true if it has QoS 0 and has to go through the Raft log.

@@ -6,7 +6,7 @@ use super::deliver::granted;
 use crate::effects::Effects;
 use crate::linked;
 use crate::mailbox::{QueuedMessage, Replay};
-use crate::replicated::outbox::Attachment;
+use crate::replicated::attachment::Attachment;
 use crate::retained::Search;
 use crate::subscription::Options;
 

@@ -16,11 +16,12 @@ use crate::effects::{Effects, Extent, Ticket};
 use crate::event::Cause;
 use crate::frame::{self, Head, Reach};
 use crate::pending::Pending;
+use crate::replicated::attachment::{Attachment, Unopened};
 use crate::replicated::notice::{Answer, Counted, Held, Mode, Notice};
-use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::packet_id;
 use crate::replicated::request::{self, Address, Change, Extension, Publisher};
 use crate::replicated::unreleased::Fingerprint;
+use crate::replicated::wait::{Then, Wait};
 use crate::replicated::{Batch, Notices, short_wait_ms};
 use crate::subscription::Subscription;
 use crate::targets::Targets;
@@ -473,8 +474,8 @@ impl Shard {
             (Then::Attach, _) => {
                 // A snapshot has skipped the answer. After a reset, a second attach would publish the will of the first one.
                 match self.attaching(slot, serial).map(|attaching| attaching.since) {
-                    Some(since) if self.is_still_newest(slot, since, now) => {
-                        self.log_answered(slot, serial, Answer::AskAgain, now, fx)
+                    Some(since) if self.is_still_newest(slot, since, None, now) => {
+                        self.log_answered(slot, serial, Answer::AskAgain { rival_at: None }, now, fx)
                     }
                     Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
                     None => {}

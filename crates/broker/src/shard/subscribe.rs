@@ -15,8 +15,8 @@ use crate::effects::{Effects, Extent, Passing, Pressure};
 use crate::event::{Event, EventKind, Profile, SubscribedBy};
 use crate::groups::shared_key;
 use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, Pending};
-use crate::replicated::outbox::Then;
 use crate::replicated::request::Change;
+use crate::replicated::wait::Then;
 use crate::subscription::Options;
 use crate::subscriptions::Added;
 

@@ -107,9 +107,12 @@ impl<M: Machine, T> Group<M, T> {
         for (node, origin) in ahead.origins.iter_mut().filter(|(node, _)| **node != self.setup.node) {
             let standing = self.peers.standing(*node);
             let limit = if standing == Standing::Running { SILENT_MS } else { DOWN_MS };
+            // Such a node answers, but this history does not learn which of its connections end.
+            let rival = self.peers.last_status(*node).and_then(|status| status.group);
+            let has_own_history = rival.is_some_and(|rival| self.lineage.is_rival(engine.group, rival));
             if standing == Standing::Gone {
                 head.forgotten.push(*node);
-            } else if self.peers.silence(*node, now.at) >= limit
+            } else if (has_own_history || self.peers.silence(*node, now.at) >= limit)
                 && !std::mem::replace(&mut origin.is_lost, true)
             {
                 head.lost.push(*node);

@@ -1,6 +1,7 @@
 //! The clients of a run. They connect to any member, lose their connections, and report what they see to the history and the checks.
 
 use broker::Cause;
+use broker::replicated::ReplicaMetrics;
 use config::Overflow;
 use mqtt::{QoS, Version};
 use rand::RngExt;
@@ -140,7 +141,10 @@ impl Run<'_> {
 
     /// A client is in touch with this host.
     pub(super) fn note_client(&mut self, host: usize) {
-        if self.plan.is_pair && self.is_only_voter(host) {
+        // A node may need a second for its election after it has gone on alone. Its clients wait for that.
+        let has_own_history = |own: ReplicaMetrics| own.group.is_alone && own.group.voters.len() == 1;
+        if self.plan.is_pair && (self.is_only_voter(host) || self.metrics(host).is_some_and(has_own_history))
+        {
             self.history.forks.note_service(host);
         }
     }

@@ -122,7 +122,7 @@ impl World {
             self.reports.extend(unrecorded.map(Report::Unrecorded));
             let messages = std::mem::take(&mut io.to_control);
             let siblings = std::mem::take(&mut io.to_siblings);
-            let from = io.destination;
+            let (from, retained) = (io.destination, std::mem::take(&mut io.retained));
             let (mut outputs, mut readable) = (Vec::new(), Vec::new());
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };
@@ -134,6 +134,16 @@ impl World {
                 } else if is_free && !socket.paused && !socket.input.is_empty() {
                     readable.push(conn as u32);
                 }
+            }
+            for (message, stamp) in retained {
+                let (view, at) = (message.view(), stamp.map(|stamp| stamp.unix_millis()));
+                self.log(|| {
+                    format!(
+                        "n{host}.{shard} retains {} {} as of {at:?}",
+                        view.topic,
+                        view.payload.escape_ascii()
+                    )
+                });
             }
             if !messages.is_empty() {
                 let at = self.queue_time(host, shard, self.shards);

@@ -1,12 +1,14 @@
 //! Sessions begin, get and lose connections, and end.
 
 use consensus::NodeKey;
+use mqtt::Epoch;
 
 use super::Sessions;
 use crate::replicated::notice::{Answer, Attached, Counted, Notice};
 use crate::replicated::pace::Pace;
 use crate::replicated::request::{Attach, Handle, Terms};
-use crate::replicated::session::{Parting, Presence, Session};
+use crate::replicated::session::{Parting, Presence, Session, connected_at};
+use crate::will::End;
 use crate::{Cause, SessionChange};
 
 /// No entry has more.
@@ -37,8 +39,15 @@ impl Sessions {
         let Attach { address, terms, clean_start, creates, will } = attach;
         let known = self.table.find(terms.id);
         // A CONNECT that has waited behind a network split must not take the session from a later one.
-        if known.is_some_and(|slot| self.table[slot].attached_in > seen) {
-            return Answer::AskAgain;
+        if let Some(rival) = known.map(|slot| &self.table[slot]).filter(|rival| rival.attached_in > seen) {
+            return Answer::AskAgain { rival_at: connected_at(&rival.facts) };
+        }
+        // The client had left its old connection when it sent this CONNECT, which may have waited for long.
+        if let Some(old) =
+            known.filter(|old| self.table[*old].is_attached() && self.table[*old].will.is_some())
+            && let Some(Epoch(sent_at)) = connected_at(terms.facts.0)
+        {
+            self.table[old].end_will(End::before(sent_at.min(self.at.unix)));
         }
         let cause = if clean_start { Cause::Discarded } else { Cause::TakenOver };
         let shard = (self.at.own == Some(node)).then_some(address.shard);

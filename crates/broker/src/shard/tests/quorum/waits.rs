@@ -75,3 +75,17 @@ fn a_minority_refuses_after_five_seconds() {
         assert!((5_000..5_500).contains(&(nodes.now() - began)));
     }
 }
+
+#[test]
+fn the_last_of_several_connects_that_wait_for_an_election_gets_the_session() {
+    let nodes = quorum(2);
+    nodes[1].kill();
+    nodes.until("the node has no leader", || nodes[0].replica().is_waiting);
+    let first = nodes[0].connect("device").expiry(600).send();
+    nodes.wait(100);
+    first.close();
+    let mut second = nodes[0].connect("device").expiry(600).send();
+    nodes.wait(1_500);
+    nodes[1].start();
+    assert!(matches!(second.packet(), Packet::Connack { reason: Reason::Success, .. }));
+}
