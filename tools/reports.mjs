@@ -13,7 +13,7 @@ const SOURCES = `
   admin/src/api/doctor admin/src/api/draining admin/src/api/explain admin/src/api/history admin/src/api/settings/
   admin/src/draining/options admin/src/settings/ auth/src/authentication auth/src/authorization auth/src/back_end/
   auth/src/explain auth/src/methods/http.rs auth/src/methods/jwt/key_set auth/src/sources broker/src/drops
-  config/src/cluster_values config/src/difference config/src/problem config/src/value.rs connectors/src/
+  config/src/cluster_values config/src/difference config/src/exposure config/src/problem config/src/value.rs connectors/src/
   integration/src/delivery/alarms integration/src/exhook net/src/dial net/src/grpc net/src/http/ net/src/listen
   net/src/tls/certificates net/src/tls/error net/src/tls/pem node/src/alarms.rs node/src/control/member_
   node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms node/src/listeners.rs node/src/listeners/change

@@ -237,7 +237,7 @@ fn mistakes_and_paths_from_the_ports_are_refused_with_their_cause() {
         ("unset log.levl", "Did you mean log.level?"),
         ("remove listener.tcp.externl", "no running node has"),
         ("remove listener.tcp.externl.*", "no running node has"),
-        ("relaod", "unknown"),
+        ("relaod", "the nearest is `conf reload`"),
     ] {
         conf(&node, words).has(why).fails();
     }

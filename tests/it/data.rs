@@ -103,7 +103,8 @@ fn files_go_to_and_from_a_node_by_name_only() {
     );
     let refused = import(json!({"version": "5.0", "users": []}));
     assert_eq!(refused, json!({"code": "unsupported_version", "message": "\"5.0\""}));
-    assert_eq!(import(json!({"apps": []})), json!({"message": "import_failed"}));
+    let cause = "it is not an export of EMQ X: it has no version";
+    assert_eq!(import(json!({"apps": []})), json!({"message": "import_failed", "cause": cause}));
 
     assert_eq!(call("DELETE /api/v4/data/file/copy.json", json!({})), json!({"code": 0}));
     assert_eq!(call("DELETE /api/v4/data/file/copy.json", json!({})), json!({"message": "not_found"}));

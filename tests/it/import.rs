@@ -62,7 +62,7 @@ fn wrong_arguments_are_explained() {
     node.emqx(&["import-4.4", "/tmp", "/tmp"]).has("There is no /tmp/emqx.conf").fails();
     let conf = node.conf();
     let conf = conf.to_str().expect("text");
-    node.emqx(&["import-4.4", conf]).has("it is not JSON").fails();
+    node.emqx(&["import-4.4", conf]).has("it is a file of settings, and not an export").fails();
 }
 
 #[test]
@@ -104,5 +104,10 @@ fn a_named_database_comes_with_the_files_of_its_data_directory() {
     let node = Node::new();
     import(&node, &node, "data/mnesia/b@h").ok();
     has_copy(&node, "loaded_plugins");
-    import(&Node::new(), &old, "copy").has("data/loaded_plugins was not found");
+    let node = Node::new();
+    import(&node, &old, "copy").has("Nothing was changed. data/loaded_plugins was not found").fails();
+    assert!(!node.root.join("data/store").exists());
+    write("copy/loaded_plugins", "{emqx_auth_jwt, true}.\n");
+    import(&node, &old, "copy").has("data/loaded_modules was not found");
+    has_copy(&node, "loaded_plugins");
 }

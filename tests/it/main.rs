@@ -52,6 +52,7 @@ mod measured;
 mod membership;
 mod messages;
 mod metrics;
+mod mistakes;
 mod modules;
 mod node;
 mod old_devices;

@@ -98,7 +98,11 @@ fn http_ports_and_their_accounts_follow_their_plugins() {
     let taken = TcpListener::bind(("127.0.0.1", node.port(6))).unwrap();
     assert!(reload()["message"].as_str().unwrap().contains(&node.port(6).to_string()));
     drop(taken);
-    assert_eq!(reload(), json!({"code": 0}), "the old port answers its last request");
+    assert_eq!(
+        reload(),
+        json!({"code": 0, "data": {"result": "ok"}}),
+        "the old port answers its last request"
+    );
     assert!(connect(API).is_err());
     let status = |port, login| send(&node, port, login, "GET /api/v4/nodes", "").status;
     assert_eq!((status(6, "admin:new"), status(6, "admin:public")), (200, 401));

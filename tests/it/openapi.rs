@@ -137,6 +137,7 @@ GET modules
 GET nodes/SELF/modules
 GET plugins
 GET nodes/SELF/plugins
+GET nodes/SELF/plugins/emqx_auth_jwt/warnings
 GET topic-metrics
 GET topic-metrics/t
 GET topic-metrics/none

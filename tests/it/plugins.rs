@@ -106,7 +106,7 @@ fn a_reload_replaces_the_secret_on_all_nodes_and_a_failed_one_keeps_it() {
     node.line("allow_anonymous = true\nno setting");
     configure(node, "emqx_retainer", "no setting");
     nodes.iter().for_each(|node| configure(node, JWT, "auth.jwt.secret = new"));
-    assert_eq!(put("reload"), json!({"code": 0}));
+    assert_eq!(put("reload"), json!({"code": 0, "data": {"result": "ok"}}));
     assert!(nodes.iter().all(|node| enters(node, &new) && !enters(node, &old)));
     configure(node, JWT, "no setting");
     assert_eq!(put("unload"), json!({"code": 0}));

@@ -80,7 +80,7 @@ fn invalid_requests_are_refused_with_a_code_and_a_message() {
         ("PUT clients", 405, 102),
         ("GET clients?_page=x", 200, 108),
         ("GET clients?_limit=x", 200, 108),
-        ("GET clients?unknown=1", 200, 108),
+        ("DELETE retainer?unknown=1", 200, 108),
         ("GET clients/%ff", 400, 108),
         ("DELETE clients/none", 200, 112),
         ("GET subscriptions?qos=3", 200, 108),

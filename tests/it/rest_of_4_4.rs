@@ -55,7 +55,7 @@ fn users_are_checked_one_by_one_and_found_by_their_names() {
 }
 
 #[test]
-fn an_unknown_filter_is_refused_by_its_name() {
+fn an_unknown_filter_is_named_in_a_warning_and_stops_a_deletion() {
     let mut node = Node::new();
     node.start();
     let mut client = node.client("c1");
@@ -65,17 +65,20 @@ fn an_unknown_filter_is_refused_by_its_name() {
         "GET clients?client_id",
         "GET clients/username/joe?conn_state",
         "GET subscriptions?_like_clientid",
-        "GET routes?topic",
+        "GET routes?clientid",
+        "GET banned?node",
         "GET banned?who",
         "GET acl/username?user",
         "GET users?username",
         "DELETE retainer?topic",
     ] {
         let (answer, name) = (ask(&node, &format!("{request}=x"), ""), request.split_once('?').unwrap().1);
+        let (code, field) = if request.starts_with("GET") { (0, "warnings") } else { (108, "message") };
         assert!(
-            answer["code"] == 108 && answer.to_string().contains(&format!("filter {name};")),
+            answer["code"] == code && answer[field].to_string().contains(&format!("filter {name};")),
             "{request}: {answer}"
         );
+        assert_eq!(answer["data"].is_array(), code == 0, "{request}");
     }
     assert_eq!(node.retained(), ["kept"]);
     for list in
@@ -87,6 +90,56 @@ fn an_unknown_filter_is_refused_by_its_name() {
         ask(&node, "GET clients?_page=0&_limit=0", "")["meta"],
         json!({"page": 0, "limit": 0, "count": 1, "hasnext": true})
     );
+}
+
+#[test]
+fn lists_obey_page_limit_node_and_topic() {
+    let nodes = crate::node::cluster(2);
+    let mut clients = [(0, "a"), (0, "b"), (1, "c")].map(|(node, id)| nodes[node].client(id));
+    for (client, topic) in clients.iter_mut().zip(["t", "u", "t"]) {
+        client
+            .subscribe(topic, 0)
+            .subscribe(&format!("$share/g/s/{topic}"), 0)
+            .retain(&format!("r/{topic}"), "x");
+    }
+    let (own, other) = (&nodes[0].name, &nodes[1].name);
+    for (query, field, expected) in [
+        ("clients?node=OTHER", "clientid", json!(["c"])),
+        ("clients?node=self&page=2&limit=1", "clientid", json!(["b"])),
+        ("clients?node=self&limit=1&_limit=2", "clientid", json!(["a", "b"])),
+        ("clients?node=self&limit=all&page=", "clientid", json!(["a", "b"])),
+        ("clients?node=none@127.0.0.1", "clientid", json!([])),
+        ("subscriptions?node=OTHER&topic=t", "clientid", json!(["c"])),
+        ("subscriptions/a?topic=t", "topic", json!(["t"])),
+        ("routes?topic=u", "node", json!([own])),
+        ("routes?topic=t&node=OTHER", "node", json!([other])),
+        ("routes/t?node=self", "node", json!([own])),
+        ("shared?topic=s/u", "topic", json!(["s/u"])),
+        ("nodes?node=OTHER", "node", json!([other])),
+        ("listeners?node=OTHER&page=1&limit=1", "node", json!([other])),
+        ("nodes?page=3&limit=1", "node", json!([])),
+    ] {
+        let request = format!("GET {}", query.replace("OTHER", other));
+        crate::rules::becomes(expected, || column(&ask(&nodes[0], &request, ""), field));
+    }
+    assert_eq!(ask(&nodes[0], "GET retainer/topics?topic=r/u", "")["data"], json!(["r/u"]));
+    assert!(ask(&nodes[0], &format!("GET settings?node={other}"), "")["data"].to_string().contains(other));
+    let page = ask(&nodes[0], "GET clients?page=1&limit=2", "");
+    assert_eq!(page["meta"], json!({"page": 1, "limit": 2, "count": 3, "hasnext": true}));
+    assert_eq!(page.get("warnings"), None);
+}
+
+#[test]
+fn an_absent_replicated_client_has_the_limits_of_its_zone_and_an_empty_acl_cache() {
+    let mut node = Node::new();
+    node.start();
+    node.connect("away").expiry(600).open().close();
+    let client = || ask(&node, "GET clients/away", "")["data"][0].clone();
+    crate::node::until("the client is absent", || client()["connected"] == false);
+    assert_eq!((&client()["max_inflight"], &client()["max_awaiting_rel"]), (&json!(32), &json!(100)));
+    assert_eq!(ask(&node, "GET clients/away/acl_cache", ""), json!({"code": 0, "data": []}));
+    assert_eq!(ask(&node, "DELETE clients/away/acl_cache", ""), json!({"code": 0}));
+    assert_eq!(ask(&node, "GET clients/none/acl_cache", "")["code"], 112);
 }
 
 #[test]
@@ -123,8 +176,14 @@ fn each_right_of_a_list_has_a_result_of_its_own() {
     ask(&node, "POST acl", (0..49).map(|n| right("topic", json!(n.to_string()))).collect::<Value>());
     let count = |request| ask(&node, request, "")["data"].as_array().unwrap().len();
     assert_eq!(
-        ["GET acl/username", "GET acl/username?_limit=99", "GET acl/username/joe"].map(count),
-        [50, 51, 51]
+        [
+            "GET acl/username",
+            "GET acl/username?_page=1",
+            "GET acl/username?_limit=99",
+            "GET acl/username/joe"
+        ]
+        .map(count),
+        [51, 50, 51, 51]
     );
 }
 

@@ -7,6 +7,7 @@ mod api;
 mod audit;
 pub mod ctl;
 mod draining;
+mod exposures;
 mod http;
 mod load_history;
 mod measurements;

@@ -105,6 +105,7 @@ impl Service {
         tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::keep_history(admin.clone()));
         tasks.spawn_local(certificates::watch_expiry(admin.clone()));
+        tasks.spawn_local(crate::exposures::watch(node.clone()));
         tasks.spawn_local(follow_settings(admin.clone()));
         Ok(Service { admin, stop_socket, socket, tasks })
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{QoS, Verdict};
 use config::erlang_term::{self, Term};
+use config::foreign_file::{self, Expected};
 use config::text_file;
 
 /// Contents of an `acl_file`.
@@ -34,14 +35,17 @@ pub fn read(path: &Path) -> Result<RuleFile, String> {
 }
 
 fn rules(text: &str) -> Result<RuleFile, Vec<String>> {
-    let terms = erlang_term::parse_lines(text)
-        .map_err(|e| vec![format!("line {}, column {}: {}", e.line, e.column, e.what)])?;
+    let terms = erlang_term::parse_lines(text).map_err(|e| {
+        let foreign = foreign_file::explain(text.as_bytes(), Expected::Terms);
+        vec![foreign.unwrap_or_else(|| format!("line {}, column {}: {}", e.line, e.column, e.what))]
+    })?;
     let (mut rules, mut sources) = (Vec::new(), Vec::new());
     let (mut wrong, mut warnings) = (Vec::new(), Vec::new());
     for (line, term) in &terms {
         match rule(term) {
             Ok(rule) => {
                 let doubts = rule.topics.iter().filter_map(doubt).chain(loose_form(term));
+                let doubts = doubts.chain(never_applies(&rule, &rules));
                 warnings.extend(doubts.map(|doubt| format!("line {line}: {doubt}")));
                 rules.push(rule);
                 sources.push(format!("line {line}: {term}"));
@@ -171,7 +175,7 @@ fn topics(term: &Term) -> Result<Topics, String> {
             [eq, exact] if atom(eq) == Some("eq") => text(exact).map(Topics::Exact).ok_or_else(wrong),
             _ => Err(wrong()),
         },
-        _ => text(term).map(Topics::Filter).ok_or_else(wrong),
+        _ => text(term).map(|text| Topics::parse(&text)).ok_or_else(wrong),
     }
 }
 
@@ -204,22 +208,40 @@ fn loose_form(rule: &Term) -> Option<String> {
         .then(|| format!("{rule} is accepted, with {found}. EMQ X 4.4 refuses it as it stands"))
 }
 
-/// Returns a warning if the topic contains a placeholder that does not work there.
+/// Returns a warning if the rule decides nothing, as it has no topic or follows a rule for everything with the other verdict.
+fn never_applies(rule: &Rule, earlier: &[Rule]) -> Option<String> {
+    if rule.topics.is_empty() {
+        return Some("the list of topics is empty, so the rule never applies".to_owned());
+    }
+    let last = earlier.iter().find(|it| it.clients == ClientMatcher::All && it.topics == [Topics::All])?;
+    let word = if last.verdict == Verdict::Allow { "allow" } else { "deny" };
+    (last.verdict != rule.verdict)
+        .then(|| format!("the rule never applies, as {{{word}, all}} comes first. Move it above that rule"))
+}
+
+/// Returns a warning if the topic contains a placeholder or a wildcard that does not work there.
 fn doubt(topics: &Topics) -> Option<String> {
-    let Topics::Filter(filter) = topics else { return None };
-    let level = filter.split('/').find(|level| {
-        level.starts_with("${")
-            || (!matches!(*level, "%c" | "%u") && (level.contains("%c") || level.contains("%u")))
-    })?;
-    Some(match level {
-        "%cida" | "%cna" => {
-            format!(
-                "\"{filter}\" matches no topic: clients have no aliases here. Use %c or %u instead of {level}"
-            )
+    const PLACEHOLDERS: [&str; 4] = ["%c", "%u", "${clientid}", "${username}"];
+    let has_placeholder = |text: &str| ["${", "%c", "%u"].iter().any(|start| text.contains(start));
+    let filter = match topics {
+        Topics::Filter(filter) => filter,
+        Topics::Exact(text) if has_placeholder(text) => {
+            return Some(format!("\"{text}\" means the text itself: placeholders do not work behind eq"));
         }
-        _ => format!(
+        _ => return None,
+    };
+    filter.split('/').find_map(|level| match level {
+        _ if PLACEHOLDERS.contains(&level) => None,
+        "%cida" | "%cna" => Some(format!(
+            "\"{filter}\" matches no topic: clients have no aliases here. Use %c or %u instead of {level}"
+        )),
+        _ if has_placeholder(level) => Some(format!(
             "\"{filter}\" means the text {level} itself: only a whole level %c stands for the client id, and %u for the user name"
-        ),
+        )),
+        _ if level.len() > 1 && level.contains(['+', '#']) => {
+            Some(format!("\"{filter}\" matches no topic: a wildcard must be a whole level"))
+        }
+        _ => None,
     })
 }
 
@@ -330,11 +352,21 @@ mod tests {
             let told = warned(topic);
             assert!(told.starts_with("line 2: ") && told.contains("matches no topic"), "{told}");
         }
-        for topic in ["dev-%c", "a/%u_x", "a/${clientid}/#", "${username}"] {
+        for topic in ["dev-%c", "a/%u_x", "a/dev-${clientid}/#", "${cert_common_name}", "eq a/%c"] {
             assert!(warned(topic).contains("means the text "), "{topic}");
         }
-        for topic in ["%c", "a/%u/#", "100%/x", "$SYS/#", "a/$b"] {
+        for topic in ["%c", "a/%u/#", "100%/x", "$SYS/#", "a/$b", "a/${clientid}/#", "${username}", "eq #"] {
             assert_eq!(warned(topic), "", "{topic}");
         }
+        assert!(warned("a/b#").contains("a wildcard must be a whole level"));
+    }
+
+    #[test]
+    fn a_rule_that_never_applies_causes_a_warning() {
+        let warned = |text: &str| rules(text).unwrap().warnings.concat();
+        let late = warned("{allow, all}.\n{deny, all, publish, [\"a\"]}.");
+        assert!(late.starts_with("line 2: the rule never applies, as {allow, all} comes first"), "{late}");
+        assert!(warned("{deny, all, publish, []}.").contains("the list of topics is empty"));
+        assert_eq!(warned("{allow, {user, \"a\"}}.\n{deny, all}.\n{deny, all}."), "");
     }
 }

@@ -234,7 +234,10 @@ impl Lists {
         let fits = |(_, entry): &(Kind, &AclEntry)| {
             Operations::from(entry.action).include(operation)
                 && entry.only.conditions().hold(operation)
-                && covers(&entry.topic, topic, who, entry.verdict())
+                && match entry.topic.strip_prefix("eq ") {
+                    Some(exact) => exact == topic,
+                    None => covers(&entry.topic, topic, who, entry.verdict()),
+                }
         };
         self.acl_of(who).find(fits)
     }

@@ -6,7 +6,7 @@ use crate::groups::declared;
 use crate::overrides::{SECRET_FILE, key_of};
 use crate::secrets::is_secret;
 use crate::table::{Kind, split_words};
-use crate::{emqx5, lines, suggest, value};
+use crate::{lines, suggest, value};
 
 /// Values by key. An empty one hides the line of the files. With the key `OBJECT.*` it hides all lines of that [`object_of`].
 pub type ClusterValues = BTreeMap<String, String>;
@@ -123,7 +123,5 @@ pub fn is_key(text: &str) -> bool {
 /// Returns the message for a key that does not exist.
 pub fn unknown(key: &str) -> String {
     let plain = key_of(key).unwrap_or_else(|| key.to_lowercase());
-    let near = emqx5::name_in_4(&plain).or_else(|| suggest::nearest_of_all(&plain));
-    format!("there is no setting {key}")
-        + &near.map(|near| format!(". Did you mean {near}?")).unwrap_or_default()
+    format!("there is no setting {key}{}", suggest::hint(&plain, str::to_owned))
 }

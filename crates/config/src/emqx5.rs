@@ -1,4 +1,4 @@
-//! Help for users with a configuration of EMQX 5: detection of its files, and the names of its keys in 4.x.
+//! Help for users with a configuration of EMQX 5: the names of its keys in 4.x.
 
 mod access;
 mod hocon;
@@ -80,22 +80,23 @@ pub(crate) fn name_in_4(key: &str) -> Option<String> {
     })
 }
 
-/// Returns the number of the first line that opens a block in braces, as in files of EMQX 5 (HOCON).
-pub(crate) fn first_block(text: &str) -> Option<usize> {
-    let opens = |line: &str| {
-        let line = line.trim();
-        let rest = line.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_-.\"".contains(c));
-        let name_ends = rest.len() < line.len();
-        let block = rest.trim_start();
-        let assigned = block.strip_prefix([':', '=']).map(str::trim_start);
-        name_ends && !line.starts_with('#') && (block.starts_with('{') || matches!(assigned, Some("{" | "[")))
-    };
-    text.lines().position(opens).map(|index| index + 1)
+/// Returns advice if the key of 4.x takes other values than its counterpart. `authentication.1.enable = true` is no reason to set
+/// `allow_anonymous = true`.
+pub(crate) fn other_values(key_in_4: &str) -> Option<String> {
+    const ENDS: [&str; 4] = ["acl_file", "log.to", "_policy", "keepalive_backoff"];
+    if key_in_4 == "allow_anonymous" {
+        return Some(
+            "Here allow_anonymous = false and a plugin for authentication keep clients out".to_owned(),
+        );
+    }
+    let differs = ENDS.iter().any(|end| key_in_4.ends_with(end));
+    differs.then(|| format!("Here {key_in_4} has that task, with other values"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::foreign_file::first_block;
 
     #[test]
     fn every_key_has_a_declared_counterpart() {

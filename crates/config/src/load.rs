@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::cluster_values::{self, ClusterValues};
 use crate::environment::Environment;
+use crate::foreign_file::{self, Expected};
 use crate::groups::{GROUPS, all_rows, declared, file_of, rows_of};
 use crate::layers::Layers;
 use crate::overrides::SECRET_FILE;
@@ -241,12 +242,16 @@ impl<'a> Loader<'a> {
             let lines = lines::parse(&text, &shown);
             // A valid file of 4.x may contain braces too, so the lines must also have errors.
             if !lines.problems.is_empty()
-                && let Some(line) = emqx5::first_block(&text)
+                && let Some(line) = foreign_file::first_block(&text)
             {
                 let text = format!(
                     "{shown} is a file of EMQX 5 (HOCON: line {line} opens a block), and a file of EMQ X 4.x is needed: take etc/emqx.conf as distributed and set in it what yours sets, one `key = value` a line"
                 );
                 self.problem(Phase::Foreign, None, None, text);
+                continue;
+            }
+            if self.is_foreign(&shown, &text, &lines) {
+                continue;
             }
             self.problems.extend(lines.problems);
             self.fill_in(lines.settings, &shown, "core");
@@ -291,6 +296,9 @@ impl<'a> Loader<'a> {
         }
         let Some(text) = self.text_of(shown, None) else { return };
         let lines = lines::parse(&text, shown);
+        if self.is_foreign(shown, &text, &lines) {
+            return;
+        }
         self.problems.extend(lines.problems);
         for (path, line) in lines.includes {
             let origin = Origin::Line { file: shown.to_owned(), line };
@@ -298,6 +306,16 @@ impl<'a> Loader<'a> {
             self.problem(Phase::Parsing, Some(origin), None, text);
         }
         self.fill_in(lines.settings, shown, plugin);
+    }
+
+    /// Reports a file of another product as one problem, instead of one for each of its lines.
+    fn is_foreign(&mut self, shown: &str, text: &str, lines: &lines::Lines) -> bool {
+        let has_faults =
+            !lines.problems.is_empty() || lines.settings.iter().any(|(key, ..)| declared(key).is_none());
+        let found = has_faults.then(|| foreign_file::explain(text.as_bytes(), Expected::Settings)).flatten();
+        found
+            .map(|why| self.problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}")))
+            .is_some()
     }
 
     fn text_of(&mut self, shown: &str, origin: Option<Origin>) -> Option<String> {

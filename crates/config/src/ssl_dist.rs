@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::erlang_term::{self, Term};
+use crate::foreign_file::{self, Expected};
 use crate::text_file;
 
 /// TLS options of both sides of a link.
@@ -40,7 +41,8 @@ pub fn read(path: &Path, root: &Path) -> Result<DistTls, String> {
     let shown = path.display();
     let text =
         text_file::read(path, Some('%')).map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    parse(&text, root).map_err(|why| format!("{shown}: {why}"))
+    let foreign = || foreign_file::explain(text.as_bytes(), Expected::Terms);
+    parse(&text, root).map_err(|why| format!("{shown}: {}", foreign().unwrap_or(why)))
 }
 
 fn parse(text: &str, root: &Path) -> Result<DistTls, String> {

@@ -1,5 +1,9 @@
 //! Suggestions for keys that do not exist.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use crate::emqx5;
 use crate::groups::{all_rows, rows_of};
 use crate::table::{Row, split_words};
 
@@ -8,17 +12,52 @@ pub(crate) fn nearest(key: &str, group: &str) -> Vec<String> {
     ranked(key, rows_of(group)).into_iter().map(|(_, candidate)| candidate).collect()
 }
 
-/// Returns the nearest key of all groups, if at most a third of the letters differ. An underscore in place of a dot is not a difference,
-/// because variables often have one underscore where two would stand for a dot.
-pub(crate) fn nearest_of_all(key: &str) -> Option<String> {
-    if let Some(same) = with_dots(key) {
-        return Some(same);
+/// Returns the sentence that follows the message about an unknown key, with its leading full stop. It may be empty.
+pub(crate) fn hint(key: &str, name: impl Fn(&str) -> String) -> String {
+    let in_4 = emqx5::name_in_4(key);
+    if let Some(advice) = in_4.as_deref().and_then(emqx5::other_values) {
+        return format!(". {advice}");
     }
-    let (distance, candidate) = ranked(key, all_rows()).into_iter().next()?;
-    (distance <= key.len() / 3).then_some(candidate)
+    let near = in_4.or_else(|| nearest_of_all(key));
+    near.map(|near| format!(". Did you mean {}?", name(&near))).unwrap_or_default()
 }
 
-/// Returns the key that differs from `key` only by dots in place of underscores.
+/// Returns the key that a user has meant, if that is certain: both have the same letters between other separators, or only one key
+/// differs by a typing error in one word. A wrong suggestion is worse than none, as users follow it.
+fn nearest_of_all(key: &str) -> Option<String> {
+    with_dots(key).or_else(|| {
+        let candidates: BTreeSet<String> = all_rows().map(|row| filled_in(row, key)).collect();
+        let mut fitting = candidates.into_iter().filter(|it| !it.contains('$') && is_mistyped(key, it));
+        fitting.next().filter(|_| fitting.next().is_none())
+    })
+}
+
+const SEPARATORS: [char; 2] = ['.', '_'];
+
+fn is_mistyped(typed: &str, key: &str) -> bool {
+    static WORDS: LazyLock<BTreeSet<&str>> =
+        LazyLock::new(|| all_rows().flat_map(|row| row.key.split(SEPARATORS)).collect());
+    if typed.replace(SEPARATORS, "") == key.replace(SEPARATORS, "") {
+        return true;
+    }
+    let [typed, meant] = [typed, key].map(|key| key.split(SEPARATORS).collect::<Vec<_>>());
+    let differing: Vec<_> = typed.iter().zip(&meant).filter(|(typed, meant)| typed != meant).collect();
+    let (&[(word, other)], true) = (&differing[..], typed.len() == meant.len()) else { return false };
+    let is_plural_of = |one: &str, more: &str| one.len() > 4 && more.strip_suffix('s') == Some(one);
+    // A word of other keys is no typing error: `min` does not mean `max`, nor `mysql` `pgsql`.
+    let edits_max = (other.len() / 4).min(2);
+    let is_near = !WORDS.contains(word) && (distance(word, other, 3) <= edits_max || is_swapped(word, other));
+    is_near || is_plural_of(word, other) || is_plural_of(other, word)
+}
+
+/// True if two neighbouring letters have changed places.
+fn is_swapped(typed: &str, word: &str) -> bool {
+    let Some(at) = typed.bytes().zip(word.bytes()).position(|(a, b)| a != b) else { return false };
+    matches!((&typed.as_bytes()[at..], &word.as_bytes()[at..]), ([a, b, rest @ ..], [c, d, same @ ..]) if (a, b, rest) == (d, c, same))
+}
+
+/// Returns the key that differs from `key` only by dots in place of underscores. Variables often have one underscore where two would
+/// stand for a dot.
 fn with_dots(key: &str) -> Option<String> {
     let flat = |text: &str| text.replace('.', "_");
     let found = all_rows().filter_map(|row| {
@@ -26,12 +65,14 @@ fn with_dots(key: &str) -> Option<String> {
             return (flat(row.key) == flat(key)).then(|| (row.key.len(), row.key.to_owned()));
         };
         let tail = rest.find('.').map_or("", |at| &rest[at..]);
-        let key = flat(key);
-        let name = key.strip_prefix(&flat(head))?.strip_suffix(&flat(tail))?;
-        let is_one_word = !name.is_empty() && !tail.contains('$');
-        is_one_word.then(|| (head.len() + tail.len(), format!("{head}{name}{tail}")))
+        let flat_key = flat(key);
+        let name = flat_key.strip_prefix(&flat(head))?.strip_suffix(&flat(tail))?;
+        // Otherwise each unknown setting of a listener would pass for the name of a new one.
+        let is_one_word = !name.contains('_') || split_words(key).any(|word| word == name);
+        let fits = is_one_word && !name.is_empty() && !tail.contains('$');
+        fits.then(|| (head.len() + tail.len(), format!("{head}{name}{tail}")))
     });
-    // The longest match wins: `listener.tcp.$name` also matches `listener_tcp_external_backlog`.
+    // The longest match wins.
     found.max_by_key(|(fixed, _)| *fixed).map(|(_, key)| key)
 }
 
@@ -123,6 +164,25 @@ mod tests {
             ("acl.nomatch", "acl_nomatch"),
         ] {
             assert_eq!(nearest_of_all(mistyped).as_deref(), Some(meant));
+        }
+    }
+
+    #[test]
+    fn a_suggestion_is_right_or_absent() {
+        for (typed, meant) in [
+            ("listener.tcp.external.max_connection", Some("listener.tcp.external.max_connections")),
+            ("zone.external.max_inflihgt", Some("zone.external.max_inflight")),
+            ("log.levl", Some("log.level")),
+            ("bridge.mqtt.aws.mountpoint", None),
+            ("listener.tcp.external.max_clients", None),
+            ("listener_tcp_external_max_clients", None),
+            ("zone.external.min_inflight", None),
+            ("zone.external.foo_max_inflight", None),
+            ("auth.oracle.server", None),
+            ("auth.redis.username_field", None),
+            ("mqtt.max_clients", None),
+        ] {
+            assert_eq!(nearest_of_all(typed).as_deref(), meant, "{typed}");
         }
     }
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::erlang_term::{self, Term, quote_atom};
+use crate::foreign_file::{self, Expected};
 
 /// Names that are on even if their list says `false`, until a command unloads them. They have no effect while nobody uses them.
 const ON_BY_DEFAULT: &[&str] =
@@ -32,7 +33,13 @@ impl SwitchFile {
     /// A sentence with the name of the file.
     pub fn read(&self) -> Result<Switches, String> {
         match crate::text_file::read(&self.path, Some('%')) {
-            Ok(text) => Switches::parse(&text).map_err(|why| format!("{}: {why}", self.shown)),
+            Ok(text) => Switches::parse(&text).map_err(|why| {
+                format!(
+                    "{}: {}",
+                    self.shown,
+                    foreign_file::explain(text.as_bytes(), Expected::Terms).unwrap_or(why)
+                )
+            }),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Switches::of(self.shipped)),
             Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }

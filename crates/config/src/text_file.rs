@@ -4,7 +4,9 @@
 use std::io;
 use std::path::Path;
 
-use crate::shipped;
+use crate::{foreign_file, shipped};
+
+const NOT_TEXT: &str = "it is binary data, and not text";
 
 /// Reads a file as text with the line end `\n`. Lines that begin with `comment` may have any encoding. If the node uses the built-in
 /// configuration, that has the text.
@@ -27,6 +29,9 @@ pub fn read(path: &Path, comment: Option<char>) -> io::Result<String> {
 /// # Errors
 /// A sentence with the line that is not text and the remedy.
 pub fn decode(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
+    if let Some(format) = foreign_file::binary_format(bytes) {
+        return Err(format!("it is {format}, and not text"));
+    }
     let text = match bytes {
         [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest, comment)?,
         [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
@@ -50,6 +55,9 @@ fn utf8(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
         if let Err(error) = std::str::from_utf8(line)
             && !is_comment
         {
+            if bytes.contains(&0) {
+                return Err(NOT_TEXT.to_owned());
+            }
             let byte = line.get(error.valid_up_to()).copied().unwrap_or_default();
             return Err(format!(
                 "line {number} is not UTF-8 text (byte 0x{byte:02X}). Save the file as UTF-8"
@@ -65,6 +73,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     let letters: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
     match letters {
         Ok(text) if rest.is_empty() => Ok(text),
+        _ if pairs.contains(&[0, 0]) => Err(NOT_TEXT.to_owned()),
         _ => Err("the file is UTF-16 text and is damaged. Save it as UTF-8".to_owned()),
     }
 }
@@ -98,6 +107,21 @@ mod tests {
         }
         for short in ["", "a", "\n"] {
             assert_eq!(decode(short.as_bytes(), None).as_deref(), Ok(short));
+        }
+    }
+
+    #[test]
+    fn binary_data_gets_no_advice_about_encodings() {
+        for (bytes, name) in [
+            (&b"\x1f\x8b\x08\0"[..], "gzip"),
+            (b"\0\xb5\0mosquitto db\0\0\0", "Mosquitto"),
+            (b"\x89\x90\0\xff", "binary data"),
+            (b"\0\x01\0\0\xff", "binary data"),
+        ] {
+            assert!(
+                decode(bytes, Some('#')).is_err_and(|why| why.contains(name) && !why.contains("UTF")),
+                "{name}"
+            );
         }
     }
 

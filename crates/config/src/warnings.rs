@@ -1,7 +1,6 @@
 //! Warnings about settings that are valid but probably a mistake: variables without a setting, and quotes or comments that are part of
 //! a value. As with EMQ X 4.4, they do not prevent a start.
 
-use crate::emqx5;
 use crate::environment::Environment;
 use crate::groups::declared;
 use crate::overrides::{VARIABLES, key_of, secret_in_file};
@@ -40,9 +39,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
 
 fn unknown_variable(name: &str) -> Option<String> {
     let key = key_of(name).filter(|key| declared(key).is_none() && secret_in_file(key).is_none())?;
-    let near = emqx5::name_in_4(&key).or_else(|| suggest::nearest_of_all(&key));
-    let hint = near
-        .map_or(String::new(), |near| format!(". Did you mean {}, which sets {near}?", variable_of(&near)));
+    let hint = suggest::hint(&key, |near| format!("{}, which sets {near}", variable_of(near)));
     Some(format!("environment {name}: it has no effect, as there is no setting {key}{hint}"))
 }
 
@@ -90,7 +87,12 @@ mod tests {
                 "EMQX_LISTENER__TCP__EXTERNAL, which sets listener.tcp.external?",
             ),
             ("EMQX_CLUSTER__DISCOVERY_STRATEGY", "EMQX_CLUSTER__DISCOVERY, which sets cluster.discovery?"),
-            ("EMQX_AUTHENTICATION__1__ENABLE", "EMQX_ALLOW_ANONYMOUS, which sets allow_anonymous?"),
+            (
+                "EMQX_AUTHENTICATION__1__ENABLE",
+                "allow_anonymous = false and a plugin for authentication keep clients out",
+            ),
+            ("EMQX_LOG__FILE__ENABLE", "log.to has that task, with other values"),
+            ("EMQX_BRIDGE__MQTT__AWS__MOUNTPOINT", "there is no setting bridge.mqtt.aws.mountpoint"),
         ];
         for (name, hint) in cases {
             let lines = of_variables(&[(name, "s3cret")]);

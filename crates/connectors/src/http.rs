@@ -8,6 +8,7 @@ use std::time::Duration;
 use config::BackEndTls;
 use http_body_util::Full;
 use hyper::body::Bytes;
+use hyper::header::{CONTENT_ENCODING, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pause, Pool, explain, retry_after};
 use net::tls::outbound::OutboundTls;
@@ -40,8 +41,8 @@ pub struct Client {
     pause: Option<Pause>,
 }
 
-/// Status of an answer, and with 200 its body, which is incomplete if it is longer than [`BODY_BYTES_MAX`].
-pub type Answer = (StatusCode, Bytes);
+/// Status of an answer, and with 200 its body and its `Content-Encoding`. The body is incomplete if it is longer than [`BODY_BYTES_MAX`].
+pub type Answer = (StatusCode, Bytes, Option<HeaderValue>);
 
 impl Client {
     /// Prepares up to `size` connections to the server of `url`, which has a host.
@@ -110,9 +111,10 @@ impl Client {
             pause.note(status.as_u16(), retry_after(header.as_bytes()));
         }
         if status == StatusCode::OK || self.needs_every_body {
-            return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into()));
+            let encoding = response.headers().get(CONTENT_ENCODING).cloned();
+            return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into(), encoding));
         }
         let _ = timeout(DRAIN_LIMIT, response.body_prefix(BODY_BYTES_MAX)).await;
-        Ok((status, Bytes::new()))
+        Ok((status, Bytes::new(), None))
     }
 }

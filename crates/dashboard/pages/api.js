@@ -7,7 +7,8 @@ import { t } from "./words.js";
 /**
  * An answer of the API.
  * @template T
- * @typedef {{ data: T, meta?: { page: number, limit: number, count: number, hasnext: boolean, silent?: string[] } }} Answer
+ * @typedef {{ data: T, meta?: { page: number, limit: number, count: number, hasnext: boolean, silent?: string[] },
+ *   warnings?: string[] }} Answer
  */
 
 /** The account that has logged in. `undefined` until the node has been asked, `null` without a login. */

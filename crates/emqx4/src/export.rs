@@ -3,6 +3,7 @@
 use std::fmt;
 
 use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Restriction, Role, is_name};
+use config::foreign_file::{self, Expected};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;
@@ -65,8 +66,30 @@ impl Data {
     /// # Errors
     /// It is not an export, or of another version.
     pub fn from_export(text: &str) -> Result<Data, ExportError> {
-        let export = serde_json::from_str(text);
-        Data::from_json(&export.map_err(|why| ExportError::Invalid(format!("it is not JSON: {why}")))?)
+        Data::from_json(&Data::json_of_export(text)?)
+    }
+
+    /// Returns the JSON of an export. The text may also be the saved answer of `GET /data/file/NAME`, which has the export in a field.
+    ///
+    /// # Errors
+    /// The text is not JSON, or is a file of another product.
+    pub fn json_of_export(text: &str) -> Result<Value, ExportError> {
+        let parse = |text: &str| {
+            let foreign = || foreign_file::explain(text.as_bytes(), Expected::Export);
+            match serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')) {
+                Ok(json) if json["version"].is_null() && json["file"].is_null() => {
+                    foreign().map_or(Ok(json), Err)
+                }
+                Ok(json) => Ok(json),
+                Err(why) => Err(foreign().unwrap_or_else(|| format!("it is not JSON: {why}"))),
+            }
+        };
+        let json = parse(text).map_err(ExportError::Invalid)?;
+        // Some releases of EMQ X answer with an envelope.
+        match json["file"].as_str().or(json["data"]["file"].as_str()).filter(|_| json["version"].is_null()) {
+            Some(inner) => parse(inner).map_err(ExportError::Invalid),
+            None => Ok(json),
+        }
     }
 
     /// Reads the JSON of an export.

@@ -2,6 +2,7 @@
 //!
 //! The program finds the directory of its node from its own path (`home.rs`).
 
+mod arguments;
 mod full_disk;
 mod home;
 mod import;
@@ -76,20 +77,40 @@ pub fn main(node: Node, commit: &str) -> ExitCode {
         return ExitCode::FAILURE;
     };
     let rest: Vec<String> = words.map(str::to_owned).collect();
-    if command == "versions" && rest.is_empty() {
+    if let Some(status) = help(command, &rest) {
+        return status;
+    }
+    match arguments::check(command, &rest) {
+        Ok(warning) => warning.iter().for_each(|line| warn(line)),
+        Err(why) => return fail(&why),
+    }
+    if command == "versions" {
         return succeed(&format!("{PRODUCT} {VERSION} ({commit})"));
     }
     perform(&install, node, command, &rest)
 }
 
+/// Prints the help if the words ask for it.
+fn help(command: &str, rest: &[String]) -> Option<ExitCode> {
+    let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
+    let subject = match rest {
+        _ if is_help(command) => rest.first().map(String::as_str).filter(|word| !is_help(word)),
+        [word] if command != "ctl" && is_help(word) => Some(command),
+        _ => return None,
+    };
+    Some(match subject.map(|command| (command, texts::help(command))) {
+        Some((_, Some(text))) => succeed(text.trim_end()),
+        Some((command, None)) if !texts::UNLISTED.contains(&command) => unknown(command),
+        _ => succeed(texts::usage().trim_end()),
+    })
+}
+
+fn unknown(command: &str) -> ExitCode {
+    print(texts::usage().trim_end());
+    fail(&texts::unknown(command))
+}
+
 fn perform(install: &Install, node: Node, command: &str, rest: &[String]) -> ExitCode {
-    let asks_for_help =
-        command != "ctl" && matches!(rest, [word] if ["help", "--help", "-h"].contains(&word.as_str()));
-    if asks_for_help || ["help", "--help", "-h"].contains(&command) {
-        let of_command = if asks_for_help { texts::help(command) } else { None };
-        let _ = write!(io::stdout(), "{}", of_command.unwrap_or_else(texts::usage));
-        return ExitCode::SUCCESS;
-    }
     // These commands report all faults of the configuration. The others need only the name of the node.
     let reads_all =
         ["start", "restart", "reboot", "console", "foreground", "check_conf", "import-4.4", serve::SERVE];
@@ -138,10 +159,7 @@ fn perform(install: &Install, node: Node, command: &str, rest: &[String]) -> Exi
         "attach" | "remote_console" | "eval" | "rpc" | "rpcterms" | "escript" | "ertspath" => {
             fail(&format!("{command}: there is no Erlang virtual machine here; use emqx ctl"))
         }
-        _ => {
-            print(texts::usage().trim_end());
-            ExitCode::FAILURE
-        }
+        _ => unknown(command),
     }
 }
 
@@ -183,7 +201,8 @@ fn check_conf(install: &Install) -> ExitCode {
                     .push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
             }
             lines.extend(found.login);
-            let warnings = [found.warnings, settings.session_risks()].concat();
+            let exposures = settings.exposures().into_iter().map(|exposure| exposure.text).collect();
+            let warnings = [exposures, found.warnings, settings.session_risks()].concat();
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
             lines.extend(texts::without_effect(&settings, |key| settings.matters(key)));
             print(&lines.join("\n"));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use auth::passwords::{self, quick_hash};
 use auth::{Account, AccountKind, Role};
+use config::foreign_file::{self, Expected};
 use config::{FirstAccount, Management, Secret, text_file};
 use node::Node;
 use parking_lot::RwLock;
@@ -99,7 +100,11 @@ impl Accounts {
     pub async fn create_configured(&self) {
         let settings = self.node.settings();
         let Some(file) = &settings.management.bootstrap_apps_file else { return };
-        let text = match text_file::read(file, None) {
+        // A password file of Mosquitto has the same form, and its hashes would become secrets of administrators.
+        let read = text_file::read(file, None).map_err(|error| error.to_string());
+        let text = match read
+            .and_then(|text| foreign_file::explain(text.as_bytes(), Expected::Accounts).map_or(Ok(text), Err))
+        {
             Ok(text) => text,
             Err(error) => {
                 tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");

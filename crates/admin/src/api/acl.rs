@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::access::records;
+use crate::rest::client_index::{Chosen, Items, select_clients};
+use crate::rest::paging::Part;
 use crate::rest::schema::OneOrMore;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
@@ -17,7 +19,7 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// Default of `_limit` for the rules of one kind of holder, as in 4.4.
+/// Default of `_limit` for a `_page` of the rules of one kind of holder, as in 4.4. Without both the answer has all rules.
 const CLASSIC_LIMIT: usize = 50;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -186,13 +188,18 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map(|word| parse_holder(&word)).transpose()?;
     let name = request.optional_path_part("name");
     let is_list_of_4_4 = request.is_classic() && kind.is_some() && name.is_none();
-    let page = if is_list_of_4_4 { request.page_of(CLASSIC_LIMIT)? } else { request.page()? };
+    let is_paged = request.has_paging();
+    let mut page =
+        if is_list_of_4_4 && is_paged { request.page_of(CLASSIC_LIMIT)? } else { request.page()? };
     let node = &admin.node;
     let lists = node.shared.access_control.lists();
     let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
         kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
     };
     let all: Vec<_> = lists.acl().into_iter().filter(matches).collect();
+    if !is_paged {
+        page.limit = page.limit.max(all.len());
+    }
     let all = all.into_iter().map(|(kind, name, rule)| listed(AclRule::new(kind, name, rule)));
     let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
     let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.of(all);
@@ -300,7 +307,8 @@ async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecision>> {
     let id = clientid.to_owned();
-    let answers = node.home(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()??;
+    let answers = node.home(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
+    let Some(answers) = answers else { return is_listed(node, clientid).await.then(Vec::new) };
     let now = Clock::epoch().0;
     let decision = |answer: CachedAnswer| CachedDecision {
         access: if answer.operation.is_publish() { "publish" } else { "subscribe" }.to_owned(),
@@ -318,6 +326,12 @@ async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
             node.ask_all(command).await;
             true
         }
-        Some(id) => node.ask_home(id, command).await.unwrap_or(false),
+        Some(id) => node.ask_home(id, command).await.unwrap_or(false) || is_listed(node, id).await,
     }
+}
+
+/// True also for an absent client with a replicated session. No shard has it, and its cache is empty.
+async fn is_listed(node: &Node, clientid: &str) -> bool {
+    let first = Part { skip: 0, limit: 1, bytes: usize::MAX };
+    select_clients(node, Chosen::ClientId(clientid.to_owned()), Items::Clients, first).await.count > 0
 }

@@ -287,14 +287,27 @@ async fn local_clients_by_id(node: &Node, ids: Vec<String>, part: Part) -> Slice
 /// Returns the clients with these ids, sorted by id.
 async fn clients_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
     let infos = node.ask_all(|reply| ClientCommand::Clients { ids: ids.clone(), reply });
+    let settings = node.settings();
     let mut clients: Vec<Client> = infos
         .await
         .into_iter()
         .flatten()
-        .map(|(info, traffic, denials)| client(&node.name, info, traffic, denials))
+        .map(|(info, traffic, denials)| {
+            client(&node.name, with_limits(info, &settings.zones), traffic, denials)
+        })
         .collect();
     clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
     clients
+}
+
+/// Gives an absent client the limits of its zone. A replicated session does not store them.
+fn with_limits(mut info: broker::ClientInfo, zones: &config::Zones) -> broker::ClientInfo {
+    if let Some(zone) = zones.get(&info.zone).filter(|_| !info.connected) {
+        info.inflight_max = zone.max_inflight.unwrap_or(0).into();
+        info.awaiting_rel_max = zone.max_awaiting_rel.unwrap_or(0).into();
+        info.subscriptions_max = zone.max_subscriptions.unwrap_or(0);
+    }
+    info
 }
 
 fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials: Option<Denials>) -> Client {

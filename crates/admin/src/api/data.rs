@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use axum::http::StatusCode;
+use config::foreign_file::{self, Expected};
 use platform::format::bare_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -124,16 +126,27 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
-    let mut body: Map<String, Value> = request.body()?;
+    let mut body: Map<String, Value> =
+        match (request.body(), foreign_file::explain(request.bytes(), Expected::Export)) {
+            (Err(_), Some(why)) => {
+                return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));
+            }
+            (Ok(body), Some(why)) if !Map::contains_key(&body, "version") && !body.contains_key("file") => {
+                return Err(refusal(Failure::new("import_failed", why)));
+            }
+            (body, _) => body?,
+        };
     let mut word = |name| match body.remove(name) {
         Some(Value::String(text)) => Some(text),
         _ => None,
     };
     let (filename, on) = (word("filename"), word("node"));
     let path = word("path").filter(|_| !request.is_classic()).map(PathBuf::from);
-    let source = match filename {
-        None => Source::Json(Value::Object(body)),
-        Some(filename) => {
+    // The body may be the answer of `read`, whose file need not be on any node.
+    let source = match (word("file"), filename) {
+        (Some(text), _) => Source::Text(text),
+        (None, None) => Source::Json(Value::Object(body)),
+        (None, Some(filename)) => {
             let env = body.remove("env").and_then(|env| env.as_object().cloned()).unwrap_or_default();
             Source::File { filename, path, env }
         }
@@ -190,5 +203,7 @@ fn refusal(failure: Failure) -> Refusal {
         "bad_parameter" => Code::BadParameter,
         _ => Code::Unnumbered,
     };
-    Refusal::new(code, error, message)
+    // On the ports the message is one word, as in 4.4.
+    let cause = ["import_failed", "foreign_file"].contains(&error.as_str()).then(|| message.clone());
+    cause.into_iter().fold(Refusal::new(code, error, message), |refusal, cause| refusal.with("cause", cause))
 }

@@ -1,5 +1,6 @@
 //! `cluster doctor`: the examination of connections, and the findings that only a running node has.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster::bus::handshake::{VERSION_MAX, VERSION_MIN};
@@ -8,7 +9,8 @@ use node::control::message::ControlCommand;
 use node::doctor::{self, Finding, LocalNode, PortMode, Verdict};
 use node::shard::message::ShardCommand;
 
-use super::health::{NO_ANSWER, Problem, problems};
+use super::health::{ALARMS_LIMIT, NO_ANSWER, Problem, active_alarms, problems};
+use crate::exposures;
 use crate::state::Admin;
 
 /// Examines the connection to a node, or to all members.
@@ -36,8 +38,32 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     findings.extend(duplicate_nodes(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
     findings.extend(rack_finding(admin).await);
-    findings.extend(problem_findings(admin).await);
+    let (problems, warnings) = tokio::join!(problem_findings(admin), access_warnings(admin));
+    findings.extend(problems.into_iter().chain(warnings));
     findings
+}
+
+/// A finding for each way in which strangers get into a member. This node's own are listed also if their alarms were cleared.
+async fn access_warnings(admin: &Admin) -> Vec<Finding> {
+    let exposures = admin.node.settings().exposures();
+    let own = exposures.into_iter().map(|it| (admin.node.name.clone(), exposures::alarm_name(&it), it.text));
+    let mut all: BTreeSet<_> = own.collect();
+    for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
+        let is_warning = |name: &str| {
+            name == "access_settings_ignored"
+                || (name.starts_with(exposures::ALARM) && node != admin.node.name)
+        };
+        let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));
+        all.extend(alarms.map(|alarm| (node.clone(), alarm.name, alarm.message)));
+    }
+    let finding = |(node, check, found)| Finding {
+        node,
+        check,
+        result: Verdict::Warning,
+        found,
+        advice: String::new(),
+    };
+    all.into_iter().map(finding).collect()
 }
 
 /// A finding for each problem of a member. The examination of the connections explains the members that are down.

@@ -19,7 +19,7 @@ use crate::state::Admin;
 /// The name of the problem of a member whose alarms are unknown.
 pub(super) const NO_ANSWER: &str = "no_answer";
 /// Time limit for the alarms of other members.
-const ALARMS_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const ALARMS_LIMIT: Duration = Duration::from_secs(1);
 /// The same for `/ready`. Load balancers often give up after a second.
 const COMPARISON_LIMIT: Duration = Duration::from_millis(400);
 /// Time for which `/ready` uses a comparison again, so that its callers cause little traffic between the nodes.
@@ -96,7 +96,7 @@ pub(super) async fn problems(admin: &Admin) -> Vec<Problem> {
 }
 
 /// The active alarms of each running member; `None` if it has not answered in time.
-async fn active_alarms(admin: &Admin, limit: Duration) -> Vec<(String, Option<Vec<AlarmJson>>)> {
+pub(super) async fn active_alarms(admin: &Admin, limit: Duration) -> Vec<(String, Option<Vec<AlarmJson>>)> {
     let answers = query::try_all(admin, Scope::Cluster, limit, ListAlarms(Which::Active)).await;
     answers.unwrap_or_default().into_iter().map(|(node, alarms)| (node, alarms.ok())).collect()
 }

@@ -1,7 +1,9 @@
 //! Modules and plugins: parts of the broker that the files `data/loaded_modules` and `data/loaded_plugins` switch on.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use config::Switch;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,7 @@ use crate::plugins::handle::ModuleList::{self, Modules, Plugins};
 use crate::plugins::handle::{ModuleChange, ModuleChanged};
 use crate::plugins::switches;
 use crate::plugins::table::{Plugin, ROWS};
+use crate::rest::refusal::blocking;
 use crate::rest::schema::OrDone;
 use crate::rest::{
     Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
@@ -20,6 +23,8 @@ use crate::state::Admin;
 pub const NEXT_START: &str = "next_start";
 /// Time limit for a change on another node, which waits for its disk and may hash passwords.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
+/// Time limit for the warnings of another node. Nodes of earlier releases never answer.
+const WARNINGS_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/modules" list(Modules), "Lists the modules of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
@@ -30,11 +35,13 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/nodes/{node}/plugins" list(Plugins), "Lists the plugins of one node." -> Vec<Module>;
     PUT "/api/v4/plugins/{name}/{change}" change(Plugins), "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin." -> OrDone<Later>;
     PUT "/api/v4/nodes/{node}/plugins/{name}/{change}" change(Plugins), "Switches a plugin on one node." -> OrDone<Later>;
+    GET "/api/v4/nodes/{node}/plugins/{name}/warnings" show_warnings, "Lists the ways in which strangers would get in if the node loaded this plugin now." -> Vec<String>;
 };
 
 query_table! {
     "Modules" ListModules(list: ModuleList) -> Vec<Module> = |admin| local_modules(&admin.node, list);
     "ChangeModule" ChangeModule(list: ModuleList, name: String, change: ModuleChange) -> ModuleChanged = |admin| change_local(admin, list, &name, change).await;
+    "PluginWarnings" PluginWarnings(name: String) -> Vec<String> = |admin| local_warnings(&admin.node, name).await;
 }
 
 /// `GET /modules`.
@@ -85,10 +92,10 @@ struct NodeModules {
     plugins: Option<Vec<Module>>,
 }
 
-/// The answer if a change counts from the next start.
+/// The answer to a reload of a plugin, to a change with warnings, and to one that counts from the next start.
 #[derive(Serialize, JsonSchema)]
 struct Later {
-    /// `next_start`.
+    /// `ok` or `next_start`.
     result: &'static str,
 }
 
@@ -98,7 +105,50 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
     let query = ChangeModule(list, request.path_part("name"), change);
-    summary(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)
+    let answer = summary(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
+    let warnings = match change {
+        ModuleChange::Unload => Vec::new(),
+        // The change is made, also if its node has gone since.
+        _ => warnings(admin, &request).await.unwrap_or_default(),
+    };
+    match answer {
+        // Scripts of release 0.2 read the result of a reload.
+        Answer::Done if !warnings.is_empty() || (list, change) == (Plugins, ModuleChange::Reload) => {
+            Ok(Answer::data(&Later { result: "ok" })?.with_warnings(&warnings))
+        }
+        answer => Ok(answer.with_warnings(&warnings)),
+    }
+}
+
+async fn show_warnings(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&warnings(admin, &request).await?)
+}
+
+/// Returns the warnings of the nodes of a request about its plugin or module, each text once.
+async fn warnings(admin: &Admin, request: &Request) -> Result<Vec<String>> {
+    let name = request.path_part("name");
+    if name != auth::FILE_MODULE && !config::Exposure::is_possible_by(&name) {
+        return Ok(Vec::new());
+    }
+    let all = query::try_all(admin, scope(request), WARNINGS_LIMIT, PluginWarnings(name)).await?;
+    let lines: BTreeSet<String> = all.into_iter().flat_map(|(_, lines)| lines.unwrap_or_default()).collect();
+    Ok(Vec::from_iter(lines))
+}
+
+/// Reads the file of a plugin as a load does, and changes nothing.
+async fn local_warnings(node: &Node, name: String) -> Vec<String> {
+    let running = node.settings();
+    let read = move || {
+        if name == auth::FILE_MODULE {
+            return Some(auth::read_rules(&auth::acl_file(&running)?).ok()?.warnings);
+        }
+        let section = ROWS.iter().find(|row| row.name == name)?.section;
+        let mut modules = running.modules.clone();
+        modules.plugins.change(&name, Switch::On);
+        let loaded = config::reload(&running, &modules, section, running.layers.cluster.clone()).ok()?;
+        Some(loaded.exposures().into_iter().filter(|it| it.name == name).map(|it| it.text).collect())
+    };
+    blocking(read).await.ok().flatten().unwrap_or_default()
 }
 
 /// Combines the results of a change on several nodes.

@@ -18,7 +18,7 @@ const STEP: usize = 1_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/retainer" retainer, "Returns the number of retained messages." -> RetainerInfo;
-    GET "/api/v4/retainer/topics" topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic"];
+    GET "/api/v4/retainer/topics" topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic", "topic"];
     GET "/api/v4/retainer/messages/{topic}" message, "Returns a retained message, with its payload as base64." -> RetainedMessage;
     DELETE "/api/v4/retainer" delete, "Deletes all retained messages." -> Deleted;
     DELETE "/api/v4/retainer/topics/{topic}" delete, "Deletes the retained messages that match a topic filter." -> Deleted;
@@ -61,7 +61,8 @@ async fn retainer(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
-    let Some(filter) = request.query("_match_topic") else {
+    let Some(filter) = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty()))
+    else {
         let items = topics_from(node, page.skip(), page.limit).await;
         let count = node.shared.retained.read().len();
         return Answer::list(&Listing { items, count }, page);
@@ -95,6 +96,9 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let node = &admin.node;
     let topics = match request.optional_path_part("topic") {
         None => topics_from(node, 0, usize::MAX).await,
+        Some(filter) if !mqtt::topic::valid_filter(&filter, None) => {
+            return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
+        }
         Some(filter) => matching_topics(node, &filter, usize::MAX).await,
     };
     let deleted = node.control.ask(|reply| RecordCommand::DeleteRetained { topics, reply });

@@ -32,7 +32,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/mqtt/unsubscribe" change(Change::Unsubscribe), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
     POST "/api/v4/mqtt/subscribe_batch" change_batch(Change::Subscribe), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
     POST "/api/v4/mqtt/unsubscribe_batch" change_batch(Change::Unsubscribe), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-    GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route>;
+    GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route> where ["topic", "node"];
     GET "/api/v4/routes/{topic}" routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
 };
 
@@ -194,7 +194,14 @@ async fn change_batch(admin: &Admin, change: Change, request: Request) -> Result
 }
 
 async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
-    let (node, page, topic) = (&admin.node, request.page()?, request.optional_path_part("topic")); // The routes of members that are down are masked.
+    let (node, page) = (&admin.node, request.page()?);
+    let given = |name| request.query(name).filter(|text| !text.is_empty());
+    let topic = request.optional_path_part("topic").or_else(|| given("topic").map(str::to_owned));
+    let wanted_node = given("node").map(|name| match request.node_named(Some(name)) {
+        Scope::Node(other) => other,
+        _ => node.name.clone(),
+    });
+    // The routes of members that are down are masked.
     silent::note(node.status().await.stopped_nodes);
     let all = node.control.ask(ControlCommand::Routes).await.unwrap_or_default();
     let replicated = node.ask_all(ShardCommand::ReplicatedRoutes).await;
@@ -210,6 +217,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
             .chain(replicated.iter().map(|(filter, node)| (&**filter, &**node)))
             .map(|(filter, node)| (plain(filter), node, filter))
             .filter(|(filter, ..)| topic.as_ref().is_none_or(|wanted| wanted == filter))
+            .filter(|(_, node, _)| wanted_node.as_ref().is_none_or(|wanted| wanted == node))
             .collect();
         routes.sort_unstable();
         routes.dedup();

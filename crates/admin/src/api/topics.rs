@@ -145,6 +145,7 @@ mod tests {
             r#""FollowedMessages""#,
             r#""ReadClock""#,
             r#"{"ReadTrace":["pump",0,1000]}"#,
+            r#"{"PluginWarnings":"emqx_stomp"}"#,
             r#""ExportFiles""#,
             r#"{"ImportFile":["a.json",{}]}"#,
             r#""Changes""#,

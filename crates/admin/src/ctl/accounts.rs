@@ -15,7 +15,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "mgmt insert <AppId> <Name>" => insert, "Add an application and print its secret";
     "mgmt secret <AppId> <Secret>" => |call| update(call, |call, app| app["secret"] = json!(call.arg(1))), "Change the secret of an application";
     "mgmt role <AppId> <Role>" => |call| update(call, |call, app| app["role"] = json!(call.arg(1))), "Make it a viewer, operator or administrator";
-    "mgmt update <AppId> <Status>" => |call| update(call, |call, app| app["status"] = json!(call.arg(1) == "true")), "Admit the application with true, lock it with false";
+    "mgmt update <AppId> <Status>" => set_status, "Admit the application with true, lock it with false";
     "mgmt delete <AppId>" => delete, "Remove an application";
     "admins add <Username> <Password>" => add_user, "Add a user of the dashboard";
     "admins add <Username> <Password> <Tags>" => add_user, "Add a user of the dashboard with a remark";
@@ -72,6 +72,17 @@ fn update(call: &mut Call<'_>, change: fn(&Call<'_>, &mut Value)) -> Outcome {
     let path = format!("/api/v4/apps/{}", path_part(&call.arg(0)));
     let done: Done = call.api.send(Method::PUT, &path, Some(application)).map_err(with_text_of_4_4)?;
     call.print(&done, "update successfully.\n")
+}
+
+fn set_status(call: &mut Call<'_>) -> Outcome {
+    if call.arg(1).parse::<bool>().is_err() {
+        return Err(Failure::message(
+            "bad_parameter",
+            "the status is true or false",
+            "Error: the status is true or false\n",
+        ));
+    }
+    update(call, |call, app| app["status"] = json!(call.arg(1) == "true"))
 }
 
 fn delete(call: &mut Call<'_>) -> Outcome {

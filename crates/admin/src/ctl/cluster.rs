@@ -181,7 +181,13 @@ fn doctor(call: &mut Call<'_>) -> Outcome {
     let wrong = findings.iter().filter(|finding| finding.result == Verdict::Wrong).count();
     let text = doctor_text(&findings);
     if wrong == 0 {
-        return call.print(&json!({"checks": findings}), text + "Nothing is wrong.\n");
+        let has_warnings = findings.iter().any(|finding| finding.result == Verdict::Warning);
+        let verdict = if has_warnings {
+            "Nothing is wrong with the cluster, but strangers may get in: see the warnings above.\n"
+        } else {
+            "Nothing is wrong.\n"
+        };
+        return call.print(&json!({"checks": findings}), text + verdict);
     }
     let message = format!("{wrong} of {} checks found something wrong.", findings.len());
     Err(Failure::Message(Box::new(FailureMessage {
@@ -203,6 +209,7 @@ fn doctor_text(findings: &[Finding]) -> String {
         let mark = match finding.result {
             Verdict::Ok => "ok",
             Verdict::Wrong => "WRONG",
+            Verdict::Warning => "WARN",
             Verdict::Skipped => "-",
         };
         let _ = writeln!(text, "  {mark:<6} {:<16}: {}", finding.check, plain(&finding.found));

@@ -48,8 +48,8 @@ impl Command {
         let mut args = Vec::new();
         for (expected, word) in pattern.into_iter().zip(words) {
             match expected.starts_with('<') {
-                // A flag is never the name of a node. Client ids may look like flags.
-                true if expected == "<Node>" && word.starts_with("--") => return None,
+                // A flag is never the name of a node, or a remark. Client ids may look like flags.
+                true if ["<Node>", "<Tags>"].contains(&expected) && word.starts_with("--") => return None,
                 true => args.push(*word),
                 false if expected == *word => {}
                 false => return None,

@@ -26,7 +26,6 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "conf reload [Options]" => reload, "Read the files of this node again. Options: --all (nodes), --dry-run";
     "conf history" => history, "List the changes of the cluster's values, the newest first";
     "conf undo [Options]" => undo, "Take back the latest change, or that with the given id. Option: --dry-run";
-    "conf <Word> [Options]" => |_| Err(misuse("unknown or incomplete command; `emqx_ctl conf` lists all")), "";
 };
 
 const PATH: &str = "/api/v4/settings";

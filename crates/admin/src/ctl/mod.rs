@@ -27,6 +27,7 @@ mod listeners;
 mod log;
 mod measured;
 mod message_trace;
+mod misuse;
 mod modules;
 mod node;
 mod options;
@@ -41,13 +42,13 @@ mod traces;
 mod users;
 mod vm;
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use serde_json::{Value, json};
 
 use api_client::ApiClient;
 use command::{Call, Command};
-use failure::{Failure, Outcome, denied_message};
+use failure::{Failure, FailureMessage, Outcome, denied_message};
 
 pub use api_client::ControlledNode;
 pub use term::atom;
@@ -88,7 +89,7 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 
 /// Runs one command and returns the exit status.
 ///
-/// 0 is success, which includes `Ignore.` and the usage for a known first word. 1 is everything else.
+/// 0 is success, which includes `Ignore.` and a usage that was asked for. 1 is everything else.
 pub fn run(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     let json = words.pop_if(|last| *last == "--json").is_some();
@@ -129,14 +130,16 @@ fn run_command(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Outcome {
-    let Some(first) =
-        words.first().filter(|first| !["help", "--help", "-h"].contains(*first) || words.len() > 1)
-    else {
-        return print_usage(None, json, out);
+    let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
+    let is_topic = |word: &str| commands().any(|command| command.first_word() == word);
+    let first = match words {
+        [] => return print_usage(None, json, out),
+        [word] if is_help(word) => return print_usage(None, json, out),
+        [word, topic, ..] if is_help(word) && is_topic(topic) => return print_usage(Some(topic), json, out),
+        [word, unknown, ..] if is_help(word) => return Err(misuse::unknown_topic(unknown, commands())),
+        [topic, .., "--help"] if is_topic(topic) => return print_usage(Some(topic), json, out),
+        [first, ..] => first,
     };
-    if words.last() == Some(&"--help") && commands().any(|command| command.first_word() == *first) {
-        return print_usage(Some(first), json, out);
-    }
     for command in commands() {
         if let Some(args) = command.matches(words) {
             let mut call = Call { args, api: ApiClient::new(node), json, out, err };
@@ -152,36 +155,38 @@ fn run_command(
             return outcome;
         }
     }
-    if commands().any(|command| command.first_word() == *first) {
+    if !is_topic(first) {
+        return Err(misuse::unknown_topic(first, commands()));
+    }
+    if words.len() == 1 || words.last().is_some_and(|last| is_help(last)) {
         return print_usage(Some(first), json, out);
     }
-    let nearest = config::nearest_word(&first.to_lowercase(), commands().map(|command| command.first_word()));
-    let hint = nearest.map(|word| format!(" Did you mean `{word}`?")).unwrap_or_default();
-    let text = format!("Unknown command `{first}`.{hint}\n`emqx_ctl help` lists all commands.\n");
-    let message = format!("there is no command {first}");
-    Err(Failure::message("unknown_command", &message, text))
+    let message = misuse::explain(words, commands());
+    if !json {
+        writeln!(err, "Error: {message}. Nothing was done.")?;
+    }
+    let (text, usage) = usage(Some(first));
+    let (error, details) = ("unknown_command".to_owned(), Some(("usage", usage)));
+    Err(Failure::Message(Box::new(FailureMessage { error, message, text, node: None, details })))
 }
 
-/// Prints the usage of the commands with this first word, or of all.
 fn print_usage(first: Option<&str>, json: bool, out: &mut dyn Write) -> Outcome {
+    let (text, rows) = usage(first);
+    Ok(if json { writeln!(out, "{}", json!({"usage": rows})) } else { out.write_all(text.as_bytes()) }?)
+}
+
+/// Returns the usage of the commands with this first word, or of all: as text and as JSON.
+fn usage(first: Option<&str>) -> (String, Value) {
     let rows = commands().filter(|command| !command.description.is_empty());
-    let rows = rows.filter(|command| first.is_none_or(|word| word == command.first_word()));
-    if json {
-        let rows: Vec<Value> =
-            rows.map(|row| json!({"command": row.words, "description": row.description})).collect();
-        serde_json::to_writer(&mut *out, &json!({"usage": rows})).map_err(io::Error::from)?;
-        return Ok(out.write_all(b"\n")?);
-    }
-    if first.is_none() {
-        writeln!(out, "Usage: emqx_ctl")?;
-    }
+    let rows: Vec<_> = rows.filter(|command| first.is_none_or(|word| word == command.first_word())).collect();
+    let mut text = if first.is_none() { "Usage: emqx_ctl\n".to_owned() } else { String::new() };
     let mut group = first.unwrap_or_default();
-    for row in rows {
+    for row in &rows {
         if row.first_word() != group {
             group = row.first_word();
-            writeln!(out, "{:-<110}", "")?;
+            text += &format!("{:-<110}\n", "");
         }
-        writeln!(out, "{:<70}# {}", row.words, row.description)?;
+        text += &format!("{:<70}# {}\n", row.words, row.description);
     }
-    Ok(())
+    (text, rows.iter().map(|row| json!({"command": row.words, "description": row.description})).collect())
 }

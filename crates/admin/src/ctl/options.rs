@@ -53,6 +53,9 @@ pub(super) fn parse(
                 || invalid(format!("an unknown option or too many arguments; the options are {known}"));
             (arguments.next().ok_or_else(unknown)?, word)
         };
+        if body.get(parameter.field).is_some() {
+            return Err(invalid(format!("{} is given twice", parameter.field)));
+        }
         let value = if parameter.is_json { text.parse() } else { Ok(json!(text)) };
         body[parameter.field] =
             value.map_err(|why| invalid(format!("{} is not JSON: {why}", parameter.field)))?;
@@ -72,6 +75,10 @@ mod tests {
         for line in ["a -c {}", "-c{} a", "--config {} a", "a --config={}"] {
             assert_eq!(body(line), Some(json!({"id": "a", "config": {}})), "{line}");
         }
-        assert!(["a -c", "a -c {", "a b", "a -x 1", "-c {}"].iter().all(|line| body(line).is_none()));
+        assert!(
+            ["a -c", "a -c {", "a b", "a -x 1", "-c {}", "a -c {} -c {}"]
+                .iter()
+                .all(|line| body(line).is_none())
+        );
     }
 }

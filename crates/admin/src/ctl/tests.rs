@@ -187,15 +187,18 @@ fn the_usage_has_the_format_of_4_4() {
     assert_eq!(lines[1], format!("{:<70}# Leave the cluster", "cluster leave"));
     assert_eq!(lines[2], format!("{:<70}# Force the node leave from cluster", "cluster force-leave <Node>"));
     assert_eq!(lines[3], format!("{:<70}# Cluster status", "cluster status"));
-    for line in [
-        "cluster help",
-        "cluster foo",
-        "cluster join",
-        "cluster join a b",
-        "cluster join --force",
-        "cluster status x",
-    ] {
+    for line in ["cluster help", "cluster -h", "cluster join --help", "help cluster"] {
         assert_eq!(run_line(line, &node), (0, text.clone(), String::new()), "{line}");
+    }
+    for (line, why) in [
+        ("cluster foo", "`cluster` has no such subcommand"),
+        ("cluster jion a", "`cluster jion` is no command; the nearest is `cluster join`"),
+        ("cluster join", "`cluster join` is incomplete"),
+        ("cluster join a b", "`cluster join <Node>` has no such subcommand"),
+        ("cluster join --force", "`cluster join <Node>` is incomplete"),
+        ("cluster status x", "`cluster status` takes no further words"),
+    ] {
+        assert_eq!(run_line(line, &node), (1, text.clone(), format!("Error: {why}. Nothing was done.\n")));
     }
     assert_eq!(run_line("status now", &node).1, format!("{:<70}# Show broker status\n", "status"));
 
@@ -221,6 +224,23 @@ fn the_usage_has_the_format_of_4_4() {
     let (status, out, _) = run_line("retainer --json", &node);
     let document: Value = serde_json::from_str(&out).expect("a document");
     assert_eq!((status, &document["usage"][0]["command"]), (0, &json!("retainer info")));
+}
+
+#[test]
+fn each_command_fails_with_a_word_more_or_less_or_mistyped() {
+    let data_dir = TempDir::new().expect("a directory");
+    let node = node_in(data_dir.path());
+    for command in super::commands() {
+        let words: Vec<&str> = command.words.split_whitespace().collect();
+        let mistyped = (1..words.len()).map(|at| [&words[..at], &["x"], &words[at + 1..]].concat());
+        let cut = (2..words.len()).map(|count| words[..count].to_vec());
+        for wrong in mistyped.chain(cut).chain([[&words[..], &["x"]].concat()]) {
+            if super::commands().all(|other| other.matches(&wrong).is_none()) {
+                let (status, out, _) = run_line(&format!("{} --json", wrong.join(" ")), &node);
+                assert!(status == 1 && out.contains(r#""error":"unknown_command""#), "{wrong:?}: {out}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -14,5 +14,6 @@ pub mod paths;
 pub mod ports;
 mod rate;
 pub mod router;
+mod selection;
 pub mod sessions;
 pub mod socket;

@@ -11,9 +11,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
 
 use super::authentication::{self, Authenticator};
-use super::pages;
-use super::paths::{OPEN, has_path};
+use super::paths::has_path;
 use super::socket::HostUser;
+use super::{pages, selection};
 use crate::api::audit;
 use crate::api::topics::endpoints;
 use crate::audit::change::Details;
@@ -110,10 +110,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
         Ok(request) => request,
     };
     let details = if is_change { request.body().ok().and_then(Details::of) } else { None };
-    let outcome = match filters(endpoint).map_or(Ok(()), |filters| request.check_filters(filters)) {
-        Ok(()) => silent::noting((endpoint.handler)(&admin, request)).await,
-        Err(refusal) => Err(refusal),
-    };
+    let outcome = silent::noting(selection::answer(endpoint, &admin, request)).await;
     let mut response = match outcome {
         Ok(answer) if is_classic => answer.into_classic(),
         Err(refusal) if is_classic => refusal.into_classic(is_delete),
@@ -124,13 +121,6 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
         response.extensions_mut().insert(details);
     }
     response
-}
-
-/// The filters of an endpoint that reads or deletes a collection. `None` for other endpoints, whose query string selects nothing.
-fn filters(Endpoint { method, path, types, .. }: &Endpoint) -> Option<&'static [&'static str]> {
-    let is_collection = types.has_pages || !path.ends_with('}');
-    let selects = [Method::GET, Method::DELETE].contains(method) && !OPEN.contains(path);
-    (is_collection && selects).then_some(types.query)
 }
 
 async fn no_such_path() -> Response {

@@ -79,11 +79,21 @@ impl Answer {
 
     /// [`Answer::ok`], with `warnings` beside its data if there are any.
     pub fn ok_with_warnings(warnings: &[String]) -> Result<Answer> {
-        if warnings.is_empty() {
-            return Answer::ok();
-        }
-        let answer = serde_json::json!({"code": 0, "data": {"result": "ok"}, "warnings": warnings});
-        Ok(Answer::Json(answer.to_string().into_bytes()))
+        Ok(Answer::Done.with_warnings(warnings))
+    }
+
+    /// Adds `warnings` to a JSON object, if there are any. Other answers have no place for them.
+    pub fn with_warnings(self, warnings: &[String]) -> Answer {
+        let mut body = match self {
+            _ if warnings.is_empty() => return self,
+            Answer::Done => br#"{"code":0,"data":{"result":"ok"}}"#.to_vec(),
+            Answer::Json(body) if body.len() > 2 && body.ends_with(b"}") => body,
+            other => return other,
+        };
+        // A list may have many megabytes, so it is not parsed again.
+        body.pop();
+        body.extend(format!(r#","warnings":{}}}"#, serde_json::json!(warnings)).bytes());
+        Answer::Json(body)
     }
 
     /// [`Answer::ok`] if the change was made, and otherwise the refusal.

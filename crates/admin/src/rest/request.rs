@@ -49,7 +49,7 @@ pub(crate) fn is_classic(http: &HttpRequest) -> bool {
 }
 
 /// A request to one endpoint.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Request {
     /// Name of the node that answers.
     own_name: String,
@@ -141,19 +141,39 @@ impl Request {
         self.query(name).filter(|text| !text.is_empty()).map(parse).transpose()
     }
 
-    /// Refuses a filter that the endpoint does not have. The caller would take all items for the selected ones.
+    /// Returns the fields of the query that are none of these filters, sorted.
+    pub fn unknown_filters(&self, known: &[&str]) -> Vec<String> {
+        let is_unknown =
+            |name: &&String| !known.contains(&name.as_str()) && !NO_FILTERS.contains(&name.as_str());
+        let mut names: Vec<String> = self.query.keys().filter(is_unknown).cloned().collect();
+        names.sort();
+        names
+    }
+
+    /// Refuses a filter that the endpoint does not have. A deletion would take all items for the selected ones.
     pub fn check_filters(&self, known: &[&str]) -> Result<()> {
-        let is_unknown = |name: &&str| !known.contains(name) && !NO_FILTERS.contains(name);
-        let Some(name) = self.query.keys().map(String::as_str).filter(is_unknown).min() else {
-            return Ok(());
-        };
-        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        Err(Refusal::bad_parameter(format!("unknown filter {name}; this path has {known}")))
+        let refusal = |name: &String| Err(Refusal::bad_parameter(unknown_filter(name, known)));
+        self.unknown_filters(known).first().map_or(Ok(()), refusal)
+    }
+
+    /// Sets a field of the query string.
+    pub fn set_query(&mut self, name: &str, value: impl ToString) {
+        self.query.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Makes it a request about one node, as if its path named that node.
+    pub fn set_node(&mut self, name: String) {
+        self.path.insert("node".to_owned(), name);
     }
 
     /// `_page` and `_limit` of the query string.
     pub fn page(&self) -> Result<Page> {
         self.page_of(self.row_limit)
+    }
+
+    /// True if the request asks for a part of a list.
+    pub fn has_paging(&self) -> bool {
+        ["_page", "_limit"].iter().any(|name| self.query(name).is_some_and(|text| !text.is_empty()))
     }
 
     /// The same with another default for `_limit`.
@@ -181,6 +201,11 @@ impl Request {
                 _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
             }
         })
+    }
+
+    /// The body as it came.
+    pub fn bytes(&self) -> &[u8] {
+        &self.body
     }
 
     /// The JSON text of a field of the body, in which numbers have all their digits.
@@ -212,6 +237,12 @@ impl Request {
         fields.extend(self.query.iter().map(|(name, text)| (name.clone(), Value::from(text.as_str()))));
         Ok(Value::Object(fields))
     }
+}
+
+/// Returns the message about a filter that a path does not have.
+pub fn unknown_filter(name: &str, known: &[&str]) -> String {
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    format!("unknown filter {name}; this path has {known}")
 }
 
 /// Reads the segments `=.` and `=..` as the names `.` and `..`, which browsers remove from a path even if they are encoded. The name

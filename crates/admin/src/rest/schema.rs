@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::marker::PhantomData;
 
+use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
@@ -26,9 +27,24 @@ impl Types {
         Types { body: Some(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
+    /// Returns the names of the fields of an item, if the answer is a list.
+    pub fn item_fields(&self) -> Option<Vec<String>> {
+        let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+        let content = (self.content)(&mut settings.for_serialize().into_generator());
+        let data = &content["application/json"]["schema"]["anyOf"][0]["properties"]["data"];
+        (data["type"] == "array").then(|| fields_of(&data["items"]))
+    }
+
     pub const fn query(self, query: &'static [&'static str]) -> Types {
         Types { query, ..self }
     }
+}
+
+/// Returns the fields of an object, in any of its forms.
+fn fields_of(schema: &Value) -> Vec<String> {
+    let forms = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|word| schema[word].as_array()).flatten();
+    let own = schema["properties"].as_object().into_iter().flat_map(Map::keys).cloned();
+    own.chain(forms.flat_map(fields_of)).collect()
 }
 
 /// The type of an answer. Types of `data` have this trait by their schema.
@@ -93,7 +109,6 @@ impl<T: Reply> Reply for Warned<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
         let properties = &mut content["application/json"]["schema"]["anyOf"][0]["properties"];
-        properties["warnings"] = json!(schemas.subschema_for::<Vec<String>>());
         let done =
             json!({"type": "object", "properties": {"result": {"type": "string"}}, "required": ["result"]});
         properties["data"] = match properties["data"].take() {
@@ -183,7 +198,8 @@ pub fn enveloped(fields: Value) -> Value {
     for (name, schema) in fields.as_object().into_iter().flatten() {
         properties[name] = schema.clone();
     }
-    let required: Vec<&String> = properties.as_object().into_iter().flat_map(Map::keys).collect();
+    let required: Vec<String> = properties.as_object().into_iter().flat_map(Map::keys).cloned().collect();
+    properties["warnings"] = json!({"type": "array", "items": {"type": "string"}});
     let done = json!({"type": "object", "required": required, "properties": properties});
     json!({"application/json": {"schema": {"anyOf": [done, {"$ref": "#/components/schemas/Refusal"}]}}})
 }

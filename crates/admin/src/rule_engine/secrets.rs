@@ -1,7 +1,9 @@
 //! Hides the secrets of resources and actions in answers, and restores them in a request that sends such an answer back.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
+use config::secrets::is_secret_name;
 use integration::catalog;
 use integration::definition::{Resource, Rule, visit};
 use integration::engine::ActionPreview;
@@ -9,10 +11,6 @@ use integration::form::{Field, Kind, Params};
 use serde_json::Value;
 
 const MASK: &str = "******";
-
-/// Parts of the names of headers and undeclared parameters that have a secret.
-const SECRET_WORDS: [&str; 9] =
-    ["auth", "cookie", "credential", "key", "pass", "pwd", "secret", "signature", "token"];
 
 /// The parameters that decide who receives the secrets, beside the origin of `url`.
 const ADDRESS: [&str; 11] = [
@@ -46,7 +44,7 @@ pub fn hide_in_previews(actions: &mut [ActionPreview]) {
         for (name, part) in action.sends.iter_mut().flat_map(|sent| &mut sent.details) {
             collect(name.clone(), part, false, &mut found);
         }
-        found.into_iter().for_each(|Secret { text, range, .. }| text.replace_range(range, MASK));
+        found.into_iter().for_each(Secrets::hide);
         hide_in_previews(&mut action.fallbacks);
     }
 }
@@ -80,9 +78,7 @@ fn action_fields(name: &str) -> Vec<Field> {
 }
 
 fn hide(params: &mut Params, fields: &[Field]) {
-    for Secret { text, range, .. } in secrets(params, fields) {
-        text.replace_range(range, MASK);
-    }
+    secrets(params, fields).into_iter().for_each(Secrets::hide);
 }
 
 /// A secret is never sent to a new address: that would reveal it to the author of the change.
@@ -91,15 +87,24 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
         .filter(|stored| address(stored, fields) == address(params, fields))
         .cloned()
         .unwrap_or_default();
-    let stored = secrets(&mut stored, fields);
-    for Secret { name, text, range } in secrets(params, fields) {
-        if text[range.clone()] == *MASK {
-            let Some(kept) = stored.iter().find(|stored| stored.name == name) else {
-                return Err(format!(
-                    "{name}: {MASK} keeps a stored secret only for the same address; enter the secret again"
-                ));
-            };
-            text.replace_range(range, &kept.text[kept.range.clone()]);
+    let mut kept: HashMap<String, Vec<String>> = HashMap::new();
+    for Secrets { text, parts } in secrets(&mut stored, fields) {
+        parts
+            .into_iter()
+            .for_each(|(name, range)| kept.entry(name).or_default().push(text[range].to_owned()));
+    }
+    // A list may have a name several times. Going backwards also keeps the ranges of a text valid.
+    for Secrets { text, parts } in secrets(params, fields).into_iter().rev() {
+        for (name, range) in parts.into_iter().rev() {
+            let secret = kept.get_mut(&name).and_then(Vec::pop);
+            if text[range.clone()] == *MASK {
+                let lost = || {
+                    format!(
+                        "{name}: {MASK} keeps a stored secret only for the same address; enter the secret again"
+                    )
+                };
+                text.replace_range(range, &secret.ok_or_else(lost)?);
+            }
         }
     }
     Ok(())
@@ -112,15 +117,20 @@ fn address(params: &Params, fields: &[Field]) -> ([String; ADDRESS.len()], Strin
     (ADDRESS.map(|name| params.scalar(name)), format!("{scheme}://{}", host.unwrap_or_default()))
 }
 
-/// A secret part of a parameter.
-struct Secret<'a> {
-    /// Such as `password` or `headers.authorization`.
-    name: String,
+/// A text with secrets.
+struct Secrets<'a> {
     text: &'a mut String,
-    range: Range<usize>,
+    /// From left to right, each with a name such as `password`, `headers.authorization` or `url?token`.
+    parts: Vec<(String, Range<usize>)>,
 }
 
-fn secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<Secret<'a>> {
+impl Secrets<'_> {
+    fn hide(self) {
+        self.parts.into_iter().rev().for_each(|(_, range)| self.text.replace_range(range, MASK));
+    }
+}
+
+fn secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<Secrets<'a>> {
     let mut found = Vec::new();
     for (name, value) in &mut params.0 {
         let is_secret = match fields.iter().find(|field| field.name == name).map(|field| field.kind) {
@@ -135,30 +145,91 @@ fn secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<Secret<'a>> {
     found
 }
 
-fn collect<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut Vec<Secret<'a>>) {
+fn collect<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut Vec<Secrets<'a>>) {
+    if is_secret && value.is_number() {
+        *value = value.to_string().into();
+    } else if let Some(list) = list_with_secrets(&name, value) {
+        *value = list;
+    }
     match value {
         Value::Object(pairs) => {
             for (key, value) in pairs.iter_mut().filter(|(key, _)| *key != "filename") {
                 collect(format!("{name}.{key}"), value, is_secret || is_secret_name(key), found);
             }
         }
+        Value::Array(items) => items.iter_mut().for_each(|item| collect_item(&name, item, is_secret, found)),
         Value::String(text) => {
             let is_masked_file = name.ends_with(".file") && text == MASK;
+            let has_scheme = ["Bearer ", "Basic "].iter().any(|scheme| text.starts_with(scheme));
             // A file of certificates may have the key too.
-            let range = if is_secret || is_masked_file || text.contains("PRIVATE KEY-----") {
-                Some(0..text.len())
+            let is_key = text.contains("PRIVATE KEY-----");
+            let mut parts = if is_secret
+                || is_masked_file
+                || is_key
+                || (is_header(&name) && (has_scheme || text == MASK))
+            {
+                vec![(name, 0..text.len())]
             } else {
-                login_in_url(text)
+                let login = login_in_url(text).map(|range| (name.clone(), range));
+                login.into_iter().chain(secrets_in_query(&name, text)).collect()
             };
-            found.extend(range.filter(|range| !range.is_empty()).map(|range| Secret { name, text, range }));
+            parts.retain(|(_, range)| !range.is_empty());
+            found.extend((!parts.is_empty()).then_some(Secrets { text, parts }));
         }
         _ => {}
     }
 }
 
-fn is_secret_name(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    SECRET_WORDS.iter().any(|word| name.contains(word))
+/// An item of a list may be a header or a parameter: `{"key": NAME, "value": VALUE}`, or `[NAME, VALUE]`. Its name stays visible.
+fn collect_item<'a>(list: &str, item: &'a mut Value, is_secret: bool, found: &mut Vec<Secrets<'a>>) {
+    let label = item["key"].as_str().or(item["name"].as_str()).filter(|_| item.get("value").is_some());
+    let pair = item[0].as_str().filter(|_| item.as_array().is_some_and(|pair| pair.len() == 2));
+    let Some(label) = label.or(pair).map(str::to_owned) else {
+        return collect(list.to_owned(), item, is_secret, found);
+    };
+    let value = if item.is_array() { &mut item[1] } else { &mut item["value"] };
+    let is_secret = is_secret || (is_secret_name(&label) && !value.as_str().is_some_and(is_placeholder));
+    collect(format!("{list}.{label}"), value, is_secret, found);
+}
+
+fn is_header(name: &str) -> bool {
+    name.contains("header")
+}
+
+/// Forms may send a list as its JSON text. Returns the list if it has secrets.
+fn list_with_secrets(name: &str, value: &Value) -> Option<Value> {
+    let text = value.as_str().filter(|text| is_header(name) && text.trim_start().starts_with(['[', '{']))?;
+    let list: Value = serde_json::from_str(text).ok()?;
+    let (mut copy, mut found) = (list.clone(), Vec::new());
+    collect(name.to_owned(), &mut copy, false, &mut found);
+    (!found.is_empty()).then_some(list)
+}
+
+fn is_placeholder(text: &str) -> bool {
+    text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')).is_some_and(|inner| !inner.contains('}'))
+}
+
+/// Finds the secrets in the query of a URL or of a path, and in a body that is a form.
+fn secrets_in_query(name: &str, text: &str) -> Vec<(String, Range<usize>)> {
+    let is_address = name.ends_with("url") || name.ends_with("path") || text.starts_with("http");
+    let is_form = name == "body" && !text.trim().contains(['"', '<', '\n']);
+    let (query, mut start) = match text.split_once('?') {
+        _ if is_form => (text, 0),
+        Some((address, query)) if is_address => (query, address.len() + 1),
+        _ => return Vec::new(),
+    };
+    let mut found = Vec::new();
+    for pair in query.split('&') {
+        if let Some((key, value)) = pair.split_once('=')
+            && is_secret_name(key)
+            && !key.contains([' ', ','])
+            && !is_placeholder(value)
+        {
+            found.push((format!("{name}?{key}"), start + key.len() + 1..start + pair.len()));
+        }
+        start += pair.len() + 1;
+    }
+    found
 }
 
 /// Finds the password of a URL. A user name without a password is a token.
@@ -203,6 +274,16 @@ mod tests {
                 json!({"headers": {"Authorization": "x", "accept": "*"}}),
                 json!({"headers": {"Authorization": MASK, "accept": "*"}}),
             ),
+            (json!({"body": "api_key=a&t=${payload.t}"}), json!({"body": "api_key=******&t=${payload.t}"})),
+            (json!({"headers": {"x-site": "Bearer x"}}), json!({"headers": {"x-site": MASK}})),
+            (
+                json!({"url": "http://j:a@h/?db=1&apikey=bb&apikey=c", "path": "/in?sig=d&key=${topic}"}),
+                json!({"url": "http://j:******@h/?db=1&apikey=******&apikey=******", "path": "/in?sig=******&key=${topic}"}),
+            ),
+            (
+                json!({"ext": [{"key": "Token", "value": "a"}, {"key": "site", "value": "7"}, ["token", "b"], {"pwd": "c"}]}),
+                json!({"ext": [{"key": "Token", "value": MASK}, {"key": "site", "value": "7"}, ["token", MASK], {"pwd": MASK}]}),
+            ),
         ] {
             let mut answer = params(stored.clone());
             hide(&mut answer, FIELDS);
@@ -210,6 +291,16 @@ mod tests {
             restore(&mut answer, Some(&params(stored.clone())), FIELDS).unwrap();
             assert_eq!(json!(answer), stored);
         }
+    }
+
+    #[test]
+    fn a_secret_is_hidden_as_a_number_and_in_a_list_that_came_as_text() {
+        let stored = params(json!({"pin": 1234, "ext_headers": r#"[{"key": "token", "value": "a"}]"#}));
+        let mut answer = stored.clone();
+        hide(&mut answer, FIELDS);
+        assert_eq!(json!(answer), json!({"pin": MASK, "ext_headers": [{"key": "token", "value": MASK}]}));
+        restore(&mut answer, Some(&stored), FIELDS).unwrap();
+        assert_eq!(json!(answer), json!({"pin": "1234", "ext_headers": [{"key": "token", "value": "a"}]}));
     }
 
     #[test]

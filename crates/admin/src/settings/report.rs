@@ -123,16 +123,8 @@ fn doubts(settings: &Settings) -> BTreeSet<String> {
     };
     let empty = settings.zones_of_listeners().filter(|(_, zone)| is_empty(zone));
     let lines = empty.map(|(key, zone)| format!("{key}: the zone {zone} has no settings of its own"));
-    let mut lines: BTreeSet<_> = lines.chain(settings.warnings.iter().cloned()).collect();
-    let is_set = |key| settings.values.entry(key).is_some();
-    if settings.modules.plugins.is_on("emqx_auth_jwt")
-        && settings.values.is_as_shipped("auth.jwt.secret")
-        && !is_set("auth.jwt.pubkey")
-        && !is_set("auth.jwt.jwks")
-    {
-        lines.insert("auth.jwt.secret is the shipped one: everybody can sign tokens with it".to_owned());
-    }
-    lines
+    let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
+    lines.chain(settings.warnings.iter().cloned()).chain(exposures).collect()
 }
 
 /// Combines the outcomes of several nodes. It is a success only if each one is.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::passwords::LegacyHash;
+use config::foreign_file::{self, Expected};
 use config::{ClusterValues, text_file};
 use emqx4::{Data, ExportError, ExportWriter};
 use mqtt::Message;
@@ -44,6 +45,8 @@ const NAMES_MAX: usize = 1_000;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Source {
     Json(Value),
+    /// The content of a file.
+    Text(String),
     File {
         filename: String,
         /// A file elsewhere on the host, for the case that there is none of that name. Only the owner of the node may name one.
@@ -200,13 +203,18 @@ impl Transfer {
         self.run("export", || {
             let (new, at) = self.exports.new_name(now_secs());
             let name = filename.unwrap_or(&new);
+            let is_json = serde_json::from_str::<serde::de::IgnoredAny>(text);
+            if let (Err(_), Some(why)) = (&is_json, foreign_file::explain(text.as_bytes(), Expected::Export))
+            {
+                return Err(Failure::new("foreign_file", why));
+            }
             if !exports::is_valid(name) {
                 return Err(Failure::new(
                     "bad_filename",
                     "a name that ends in .json is needed, without a directory",
                 ));
             }
-            if let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(text) {
+            if let Err(error) = is_json {
                 return Err(Failure::new("bad_json", error));
             }
             let written =
@@ -273,6 +281,7 @@ impl Transfer {
     fn read(&self, source: Source) -> Result<Data, Failure> {
         let json = match source {
             Source::Json(json) => json,
+            Source::Text(text) => Data::json_of_export(&text).map_err(Failure::import)?,
             Source::File { filename, path, env } => {
                 let Some(file) = self.exports.find(&filename).or(path) else {
                     return Err(Failure::new("not_found", format!("there is no file {filename}")));
@@ -304,8 +313,7 @@ fn read_file(file: &PathBuf) -> Result<Value, Failure> {
         return Err(Failure::import(message));
     }
     let text = text_file::read(Path::new(file), None).map_err(failed)?;
-    serde_json::from_str(&text)
-        .map_err(|error| Failure::import(format!("{} is not JSON: {error}", file.display())))
+    Data::json_of_export(&text).map_err(|why| Failure::import(format!("{}: {why}", file.display())))
 }
 
 /// Bounds a list of names, and says how many are missing.

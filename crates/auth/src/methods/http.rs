@@ -1,6 +1,7 @@
 //! Authentication and ACL by a web service (`emqx_auth_http` of 4.4).
 
 mod body;
+mod encoding;
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use broker::access::{Grant, Operation, Verdict};
 use config::{HttpBackEnd, HttpRequest};
-use connectors::http::{Answer, Client};
+use connectors::http::Client;
 use connectors::{Fault, TimeLimits};
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -60,9 +61,9 @@ impl WebService {
     async fn is_superuser(&self, facts: &Facts<'_>) -> bool {
         let Some(endpoint) = &self.superuser else { return false };
         match endpoint.ask(facts).await {
-            Ok(answer) => answer.is_some_and(|(status, body)| {
-                status == StatusCode::OK && Body::read(&body).grants_superuser()
-            }),
+            Ok(answer) => {
+                answer.is_some_and(|(status, body)| status == StatusCode::OK && body.grants_superuser())
+            }
             Err(fault) => {
                 tracing::warn!(
                     why = fault.why(),
@@ -91,17 +92,14 @@ impl BackEnd for WebService {
         Box::pin(async move {
             let facts = &Facts { client, password, acl: None };
             let Some(endpoint) = &self.login else { return Ok(LoginAnswer::Unknown) };
-            let Some((status, body)) = endpoint.ask(facts).await? else {
+            let Some((status, said)) = endpoint.ask(facts).await? else {
                 return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
             };
-            let said = Body::read(&body);
             let denial = match status.as_u16() {
-                200 if body == "ignore" || said.decision() == Decision::Ignore => {
-                    return Ok(LoginAnswer::Unknown);
-                }
+                200 if said.decision() == Decision::Ignore => return Ok(LoginAnswer::Unknown),
                 200 if said.decision() == Decision::Deny => Denial::NotAuthorized,
                 // Without its mountpoint the client would reach the topics of others.
-                200 if body.len() > BODY_BYTES_MAX && body.trim_ascii_start().starts_with(b"{") => {
+                200 if said.is_cut_json => {
                     let why =
                         format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
                     return Err(Fault::BadAnswer(why));
@@ -150,8 +148,7 @@ impl BackEnd for WebService {
             let Some(endpoint) = &self.acl else { return Ok(None) };
             let Some((status, body)) = endpoint.ask(&facts).await? else { return Ok(Some(Verdict::Deny)) };
             match status.as_u16() {
-                200 if body == "ignore" => Ok(None),
-                200 => Ok(match Body::read(&body).decision() {
+                200 => Ok(match body.decision() {
                     Decision::Allow => Some(Verdict::Allow),
                     Decision::Deny => Some(Verdict::Deny),
                     Decision::Ignore => None,
@@ -225,7 +222,7 @@ impl Endpoint {
     }
 
     /// Sends the request. Returns `None` if it has a password that JSON cannot express, so that it cannot be the right one.
-    async fn ask(&self, facts: &Facts<'_>) -> Result<Option<Answer>, Fault> {
+    async fn ask(&self, facts: &Facts<'_>) -> Result<Option<(StatusCode, Body)>, Fault> {
         let params = if self.is_json { self.json(facts) } else { Some(self.form(facts)) };
         let Some(params) = params else { return Ok(None) };
         let (method, target, body) = if self.is_post {
@@ -245,7 +242,18 @@ impl Endpoint {
             request
         };
         let answer = self.service.send(request).await;
-        answer.map(Some).map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))
+        let (status, body, header) =
+            answer.map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))?;
+        Ok(Some((status, self.read(body, header.as_ref().map_or(&[][..], HeaderValue::as_bytes))?)))
+    }
+
+    /// A body that cannot be decompressed admits nobody, as it may have a denial.
+    fn read(&self, bytes: Bytes, content_encoding: &[u8]) -> Result<Body, Fault> {
+        let shown = &self.shown;
+        let bytes = encoding::decode(bytes, content_encoding).map_err(|name| {
+            Fault::BadAnswer(format!("{shown} answered with a body in {name} that cannot be decompressed"))
+        })?;
+        Ok(Body::read(&bytes))
     }
 
     fn form(&self, facts: &Facts<'_>) -> String {

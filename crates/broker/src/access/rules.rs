@@ -34,8 +34,8 @@ pub enum Operations {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Topics {
     All,
-    /// Topics that match the filter. A level `%c` or `%u` stands for the client id or user name, `%cida` and `%cna` for aliases
-    /// that no client has.
+    /// Topics that match the filter. A level `%c` or `${clientid}` stands for the client id, `%u` or `${username}` for the user
+    /// name, and `%cida` and `%cna` for aliases that no client has.
     Filter(String),
     /// Only this text; its wildcards have no meaning (`eq` in the file).
     Exact(String),
@@ -208,8 +208,8 @@ pub fn covers(filter: &str, topic: &str, client: &Subject<'_>, verdict: Verdict)
         let named = match wanted {
             // Aliases of the client id and of the certificate's name in 4.4. Clients have none here, so no client matches.
             "%cida" | "%cna" => return false,
-            "%c" => Some(client.client_id).filter(|id| !id.is_empty()),
-            "%u" => client.username.filter(|name| !name.is_empty()),
+            "%c" | "${clientid}" => Some(client.client_id).filter(|id| !id.is_empty()),
+            "%u" | "${username}" => client.username.filter(|name| !name.is_empty()),
             "+" if allows && level == "#" => return false,
             "+" => continue,
             _ if wanted == level => continue,

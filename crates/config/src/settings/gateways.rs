@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::listener::Listener;
-use super::zone::{Anonymous, Zones};
+use super::zone::Zones;
 use crate::reader::Reader;
 use crate::switches::Switches;
 use crate::table::{Row, rows};
@@ -72,9 +72,6 @@ impl Gateway {
         if listeners.is_empty() && problems.is_empty() {
             warnings.push(format!("{} has no listener: set {}.bind.udp.1", kind.plugin(), kind.word()));
         }
-        if let Options::Stomp(stomp) = &options {
-            warnings.extend(open_logins(stomp, zones));
-        }
         let faults = problems
             .into_iter()
             .map(|it| it.origin.map(|origin| format!("{origin}: ")).unwrap_or_default() + &it.text);
@@ -91,24 +88,6 @@ impl Options {
             Options::Lwm2m(lwm2m) => lwm2m.publish_qos,
         }
     }
-}
-
-/// Returns a warning if STOMP admits everybody to a node that refuses anonymous MQTT clients.
-fn open_logins(stomp: &Stomp, zones: &Zones) -> Option<String> {
-    let has_guest = stomp.login == "guest" && stomp.passcode.reveal() == "guest";
-    let remedies = [
-        (stomp.allow_anonymous, "set stomp.allow_anonymous = false"),
-        (has_guest, "change stomp.default_user.passcode"),
-    ];
-    let remedies: Vec<&str> =
-        remedies.into_iter().filter_map(|(is_needed, remedy)| is_needed.then_some(remedy)).collect();
-    let refuses = zones.values().any(|zone| zone.allow_anonymous != Anonymous::Allow);
-    (refuses && !remedies.is_empty()).then(|| {
-        format!(
-            "STOMP admits everybody, although the node refuses anonymous clients: {}",
-            remedies.join(", and ")
-        )
-    })
 }
 
 pub(crate) fn rows() -> Vec<Row> {

@@ -111,7 +111,7 @@ impl Api {
             .body(Full::new(Bytes::from(body)))
             .map_err(|why| format!("the request is not valid: {why}"))?;
         request.headers_mut().extend(self.headers.clone());
-        let (status, body) =
+        let (status, body, _) =
             self.client.send(|| request.clone()).await.map_err(|why| format!("{} {why}", self.host))?;
         Ok(Reply { status: status.as_u16(), body: String::from_utf8_lossy(&body).into_owned() })
     }

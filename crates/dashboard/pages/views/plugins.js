@@ -8,7 +8,7 @@ import { NodeFilter } from "../parts/filters.js";
 import { nodeNames, withNodeLinks } from "../parts/names.js";
 import { Badge, Card, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
-import { reported } from "../reported.js";
+import { reported, translated } from "../reported.js";
 import { useRoute } from "../route.js";
 import { t } from "../words.js";
 
@@ -98,27 +98,41 @@ function consequence({ name, type }, change) {
     : t("It stays unloaded after a restart. Clients stay connected.");
 }
 
+/** The ways in which strangers would get in after a load. Nodes of earlier releases name none. @param {string} name @param {string[]} nodes */
+async function warningsOf(name, nodes) {
+  const answers = await Promise.allSettled(
+    nodes.map((node) => request("GET", `nodes/${segment(node)}/plugins/${segment(name)}/warnings`)),
+  );
+  return [...new Set(answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value.data : [])))];
+}
+
 /**
  * Each node is asked by itself, so that each failure is shown with its node. A second try asks only the nodes that failed.
  * @param {Plugin} plugin @param {Change} change @param {string[]} nodes @param {() => void} then
  */
-function askChange(plugin, change, nodes, then) {
+async function askChange(plugin, change, nodes, then) {
   const { name, list } = plugin;
   const remaining = new Set(nodes);
+  const warnings = list === "plugins" && change !== "unload" ? await warningsOf(name, nodes) : [];
   ask({
     title: `${verb(change)}: ${name}`,
-    text: html`<p>${consequence(plugin, change)}</p><p>${t("Nodes")}: ${nodes.join(", ")}</p>`,
+    text: html`${warnings.map((text) => html`<p class="message warn" role="alert">${reported(text)}</p>`)}
+      <p>${consequence(plugin, change)}</p><p>${t("Nodes")}: ${nodes.join(", ")}</p>`,
     yes: verb(change),
-    isDanger: change === "unload",
+    isDanger: change === "unload" || warnings.length > 0,
     action: async () => {
       const own = (await request("GET", "nodes/self")).data.node;
       const failures = [];
       // This node is last, as the change may close its dashboard.
       for (const node of [...remaining].sort((a, b) => Number(a === own) - Number(b === own))) {
         try {
-          const { data } = await request("PUT", `nodes/${segment(node)}/${list}/${segment(name)}/${change}`);
+          const { data, warnings: later = [] } = await request(
+            "PUT",
+            `nodes/${segment(node)}/${list}/${segment(name)}/${change}`,
+          );
           if (data?.result === "next_start")
             note(t("On {node} the change counts from its next start.", { node }), { isError: true });
+          for (const text of later) if (!warnings.includes(text)) note(`${node}: ${translated(text)}`, { isError: true });
           remaining.delete(node);
         } catch (error) {
           // The answer may begin with a code and the name of the node.

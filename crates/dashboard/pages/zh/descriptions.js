@@ -1017,6 +1017,8 @@ export const descriptions = {
   "Returns the text of a file of this node.": "返回本节点某文件的内容。",
   "Stores a file on this node. Fields: file (its text), filename.": "在本节点保存文件。字段：file（内容）、filename。",
   "Deletes a file of this node.": "删除本节点的文件。",
+  "Lists the ways in which strangers would get in if the node loaded this plugin now.":
+    "列出节点此刻加载该插件后，未经授权者可借以接入的途径。",
   "Imports a file. Fields: filename, node. Without them the body is the export. The answer names what was skipped.":
     "导入文件。字段：filename、node。没有这些字段时请求体即导出内容。响应列出被跳过的条目。",
   "Returns how far the running export or import is.": "返回当前导出或导入的进度。",

@@ -210,6 +210,16 @@ export const reports = {
   "the time to live is over": "已超过存活时间",
   "the record is larger than the buffer": "记录大于缓冲区",
   "a file of the buffer is damaged": "缓冲区的文件已损坏",
+  "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the cluster. Set a secret cookie, or node.dist_use_interface = 127.0.0.1 for a single node":
+    "{key} 仍是出厂 cookie，而集群端口监听在 {address}。任何能访问该端口的人都可以加入集群。请设置保密的 cookie；单节点可设置 node.dist_use_interface = 127.0.0.1",
+  "{listener} on {address} admits everybody, although the node refuses anonymous clients: bind it to 127.0.0.1, or give it another zone than internal":
+    "节点拒绝匿名客户端，但 {address} 上的 {listener} 允许任何人接入：请将其绑定到 127.0.0.1，或为其指定 internal 以外的 zone",
+  "STOMP admits everybody, although the node refuses anonymous clients: {+remedy}":
+    "节点拒绝匿名客户端，但 STOMP 允许任何人接入：{+remedy}",
+  "set stomp.allow_anonymous = false, and change stomp.default_user.passcode":
+    "请设置 stomp.allow_anonymous = false，并修改 stomp.default_user.passcode",
+  "set stomp.allow_anonymous = false": "请设置 stomp.allow_anonymous = false",
+  "change stomp.default_user.passcode": "请修改 stomp.default_user.passcode",
   "Settings of EMQX 5 are not applied: {+why}": "EMQX 5 的配置未生效：{+why}",
   "{used} of {limit} bytes of memory are used": "已用内存 {used} 字节，上限 {limit} 字节",
   "{name} does not answer ({+error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":

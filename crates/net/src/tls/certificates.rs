@@ -77,7 +77,7 @@ pub fn chain(path: &Path) -> Result<Vec<X509>, TlsError> {
     let wrong = |cause: String| TlsError::file(path, cause);
     let chain = X509::stack_from_pem(text.as_bytes()).map_err(|why| wrong(reason(&why)))?;
     if chain.is_empty() {
-        return Err(wrong("it holds no certificate".into()));
+        return Err(TlsError::not_pem(path, "it holds no certificate"));
     }
     Ok(chain)
 }
@@ -103,7 +103,7 @@ fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
             (false, _) if !text.contains("PRIVATE KEY-----") => "it holds no private key".to_owned(),
             (false, _) => reason(&why),
         };
-        TlsError::file(path, cause)
+        TlsError::not_pem(path, cause)
     })
 }
 

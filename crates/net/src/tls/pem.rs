@@ -31,7 +31,8 @@ pub fn certificates_as_text(path: &Path) -> Result<String, TlsError> {
 /// The same for a key. It has to be that of the first certificate in `certfile`.
 pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> {
     let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
-    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::file(keyfile, why))?;
+    let key =
+        PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::not_pem(keyfile, why))?;
     if !certificates(certfile)?[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
         return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
     }
@@ -41,7 +42,7 @@ pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> 
 
 fn not_empty<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
     if certificates.is_empty() {
-        Err(TlsError::file(path, "it holds no certificate"))
+        Err(TlsError::not_pem(path, "it holds no certificate"))
     } else {
         Ok(certificates)
     }
@@ -56,7 +57,7 @@ pub(super) fn chain_or_empty(path: &Path) -> Result<Vec<CertificateDer<'static>>
 }
 
 pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|e| TlsError::file(path, e))
+    PrivateKeyDer::from_pem_file(path).map_err(|e| TlsError::not_pem(path, e))
 }
 
 /// Reads the authorities in a file. Certificates that cannot be used are skipped: bundles of operating systems contain some.

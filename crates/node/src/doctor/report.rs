@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 pub enum Verdict {
     Ok,
     Wrong,
+    /// The node works, but strangers may get in. It does not count as wrong.
+    Warning,
     /// Not checked, because an earlier check failed.
     Skipped,
 }

@@ -119,6 +119,8 @@ fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
     if let Some(mut database) = found {
         data = database.read_all();
         report.notes.extend(report::missing_lists(&settings));
+        // In its own place the old node ran without the list too.
+        report.missing_plugins = files.as_ref().and_then(|_| report::missing_plugins(&settings, data_dir));
         report.notes.extend(database.is_of_5().then(|| OF_5.to_owned()));
         report.running = process_with(&database.dir.join("LATEST.LOG"));
         report.notes.extend(database.damaged);
@@ -159,6 +161,9 @@ impl Found {
                 "Nothing was changed.\n{}\nName a file of `emqx_ctl data export` too. It replaces what these files have, except messages",
                 report.unreadable.join("\n")
             ));
+        }
+        if let Some(advice) = report.missing_plugins {
+            return Err(format!("Nothing was changed. {advice}"));
         }
         if lock::holder(&install.data_dir).is_some() {
             return Err("Nothing was changed. This node runs. Stop it first: emqx stop".to_owned());

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -36,8 +36,13 @@ pub enum LockError {
 /// Nothing has been written in that case.
 pub fn take(data_dir: &Path) -> Result<DataLock, LockError> {
     let path = data_dir.join(NAME);
-    let open = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(&path);
-    let mut file = open.map_err(LockError::Io)?;
+    // The user of the node could let root overwrite any file by a link.
+    let mut options = OpenOptions::new();
+    options.create(true).truncate(false).read(true).write(true).custom_flags(libc::O_NOFOLLOW);
+    let mut file = options.open(&path).map_err(|error| {
+        let link = || io::Error::other(format!("{} is a symbolic link: remove it", path.display()));
+        LockError::Io(if path.is_symlink() { link() } else { error })
+    })?;
     let give_up = Instant::now() + TAKE_LIMIT;
     loop {
         match file.try_lock() {
@@ -102,5 +107,16 @@ mod tests {
         drop(lock);
         assert_eq!(holder(dir.path()), None);
         take(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn a_link_in_place_of_the_lock_is_not_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("other"), "kept").unwrap();
+        std::os::unix::fs::symlink("other", dir.path().join(NAME)).unwrap();
+        assert!(
+            matches!(take(dir.path()), Err(LockError::Io(why)) if why.to_string().contains("symbolic link"))
+        );
+        assert_eq!(fs::read_to_string(dir.path().join("other")).unwrap(), "kept");
     }
 }

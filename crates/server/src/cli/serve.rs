@@ -13,7 +13,7 @@ use rustix::process::{Resource, Rlimit};
 use super::lock::{self, LockError};
 use super::{Install, NOT_RUNNING_YET, Node, PRODUCT, Ready, StartError, VERSION, full_disk, texts};
 use crate::stop_progress::ProgressReader;
-use config::{Secret, Settings, shipped};
+use config::{SHIPPED_COOKIE, Settings, shipped};
 
 /// The hidden command of the process in the background.
 pub(super) const SERVE: &str = "__serve";
@@ -178,13 +178,17 @@ pub(super) fn foreground(install: &Install, node: Node) -> ExitCode {
 
 /// Prints warnings on standard error before the node runs.
 fn print_warnings(settings: &Settings) {
-    if settings.node.cookie == Secret::new("emqxsecretcookie".to_owned()) {
+    if settings.node.cookie.reveal() == SHIPPED_COOKIE {
         super::warn(&texts::default_cookie(&settings.root));
     }
     if let Some(text) = texts::ulimit_warning(raise_open_files()) {
         super::warn(&text);
     }
-    for line in &settings.warnings {
+    let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
+    // A fault of the file ends the start, with a message of its own.
+    let of_acl =
+        auth::acl_file(settings).and_then(|file| auth::read_rules(&file).ok()).map(|file| file.warnings);
+    for line in exposures.chain(settings.warnings.clone()).chain(of_acl.unwrap_or_default()) {
         super::warn(&format!("WARNING: {line}"));
     }
     // Only settings that differ from the distributed configuration. The log and check_conf list all of them.

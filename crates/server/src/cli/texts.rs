@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::arguments::NO_ARGUMENTS;
 use super::{PRODUCT, VERSION};
 use config::{Effect, Settings};
 
@@ -14,6 +15,23 @@ struct Help {
 
 const START_VARIABLES: &str = "EMQX_NODE_NAME, EMQX_NODE_COOKIE and EMQX_… (such as EMQX_LISTENER__TCP__EXTERNAL for \
      listener.tcp.external) replace settings.";
+
+/// Commands of EMQ X 4.4 that the usage leaves out.
+pub(super) const UNLISTED: [&str; 13] = [
+    "reboot",
+    "upgrade",
+    "downgrade",
+    "install",
+    "unpack",
+    "uninstall",
+    "attach",
+    "remote_console",
+    "eval",
+    "rpc",
+    "rpcterms",
+    "escript",
+    "ertspath",
+];
 
 const COMMANDS: &[Help] = &[
     Help {
@@ -71,6 +89,19 @@ pub(super) fn usage() -> String {
         text.push_str(&format!("  {words:<13} {about}\n"));
     }
     text
+}
+
+/// The message for a command that does not exist.
+pub(super) fn unknown(command: &str) -> String {
+    let commands = COMMANDS.iter().filter_map(|help| help.words.split(' ').next());
+    let hint = match command {
+        option if option.starts_with('-') => format!(" {NO_ARGUMENTS}"),
+        "status" => " Did you mean `emqx ctl status`?".to_owned(),
+        _ => config::nearest_word(command, commands)
+            .map(|word| format!(" Did you mean `{word}`?"))
+            .unwrap_or_default(),
+    };
+    format!("Unknown command `{}`.{hint}", command.split('=').next().unwrap_or_default())
 }
 
 /// The text of `emqx COMMAND --help`; `None` if there is no such command.

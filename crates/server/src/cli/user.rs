@@ -1,33 +1,59 @@
 //! The user of a node that root starts.
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::ptr;
+use std::{fs, io, ptr};
 
 use super::lock;
 
 /// Switches from root to the user that has run the node so far. That user could not change files of root in the data directory,
-/// and the next start would fail. If root may not switch, it stays root.
-#[allow(unsafe_code, reason = "no safe library changes the user of a process")]
+/// and the next start would fail. If root cannot switch, it stays root and says so.
 pub(super) fn become_previous_user(data_dir: &Path) {
-    let Ok(lock) = fs::metadata(data_dir.join(lock::NAME)) else { return };
-    let (user, group) = (lock.uid(), lock.gid());
-    if user == 0 || !rustix::process::geteuid().is_root() {
-        return;
+    if rustix::process::geteuid().is_root()
+        && let Err(why) = switch(data_dir)
+    {
+        super::warn(&format!(
+            "WARNING: this process stays root, as {why}. Other users cannot change the files that it creates."
+        ));
     }
+}
+
+/// Returns the reason if the process stays root although the data may belong to another user.
+fn switch(data_dir: &Path) -> Result<(), String> {
+    let path = data_dir.join(lock::NAME);
+    let shown = path.display();
+    // A link could lead to a file of any user.
+    let why = match fs::symlink_metadata(&path) {
+        Ok(lock) if !lock.is_file() => return Err(format!("{shown} is a link, or else no plain file")),
+        Ok(lock) if lock.uid() != 0 => {
+            let user = lock.uid();
+            return set_user(user, lock.gid())
+                .map_err(|error| format!("it cannot become the user {user}: {error}"));
+        }
+        Ok(_) => "belongs to root",
+        Err(error) if error.kind() == io::ErrorKind::NotFound => "does not exist yet",
+        Err(error) => return Err(format!("{shown} cannot be examined: {error}")),
+    };
+    match fs::metadata(data_dir).map(|dir| dir.uid()) {
+        Ok(owner @ 1..) => Err(format!("{shown} {why}, although its directory belongs to the user {owner}")),
+        _ => Ok(()),
+    }
+}
+
+/// `group` counts for a user without a name.
+#[allow(unsafe_code, reason = "no safe library changes the user of a process")]
+fn set_user(user: u32, group: u32) -> io::Result<()> {
     // SAFETY: this process still has only one thread, so no other call can overwrite the answer of `getpwuid` before it is read.
-    unsafe {
+    let is_set = unsafe {
         let known = libc::getpwuid(user);
         let (groups, group) = if known.is_null() {
             (libc::setgroups(0, ptr::null()), group)
         } else {
             (libc::initgroups((*known).pw_name, (*known).pw_gid), (*known).pw_gid)
         };
-        if groups == 0 && libc::setgid(group) == 0 {
-            libc::setuid(user);
-        }
-    }
+        groups == 0 && libc::setgid(group) == 0 && libc::setuid(user) == 0
+    };
+    if is_set { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(test)]
@@ -40,6 +66,24 @@ mod tests {
 
     /// The data directory of the child process in which the test runs again, as a change of the user is for good.
     const DIRECTORY: &str = "TEST_DATA_DIR";
+
+    #[test]
+    fn the_owner_of_a_link_or_of_its_target_is_not_taken() {
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, before) = (directory.path(), geteuid());
+        let other = fs::File::create(directory.join("other")).unwrap();
+        if before.is_root() {
+            assert_eq!(switch(directory), Ok(()), "root has its own node");
+            std::os::unix::fs::fchown(&other, Some(54_321), None).unwrap();
+            std::os::unix::fs::chown(directory, Some(54_321), None).unwrap();
+        }
+        assert!(
+            switch(directory).unwrap_err().contains("does not exist yet, although its directory belongs")
+        );
+        std::os::unix::fs::symlink("other", directory.join(lock::NAME)).unwrap();
+        assert!(switch(directory).unwrap_err().contains("is a link"));
+        assert_eq!(geteuid(), before);
+    }
 
     #[test]
     fn root_becomes_the_owner_of_the_lock_and_keeps_no_group() {

@@ -5,11 +5,14 @@
 use std::borrow::Cow;
 
 use config::text_file;
+use net::http::BODY_BYTES_MAX;
 use serde_json::{Map, Value};
 
 /// The fields of a JSON object or a form. Any other body has none.
 pub(super) struct Body {
     fields: Map<String, Value>,
+    /// True for an object that is longer than the node reads.
+    pub is_cut_json: bool,
 }
 
 /// The meaning of the field `result`.
@@ -24,31 +27,46 @@ pub(super) enum Decision {
 
 const RESULT: &str = "result";
 const IS_SUPERUSER: &str = "is_superuser";
+/// Fields in which services for other brokers say no, with `false`.
+const FLAGS: [&str; 6] = ["allow", "allowed", "authenticated", "authorized", "ok", "success"];
+/// Values of `result` that say no. Numbers are not among them, as 0 is both "false" and "no error".
+const DENIALS: &str =
+    "deny denied false no reject rejected refuse refused forbidden unauthorized fail failed failure error";
 
 impl Body {
     pub fn read(bytes: &[u8]) -> Body {
         let text = match bytes {
-            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => text_file::decode(bytes, None).unwrap_or_default().into(),
+            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [_, 0, _, 0, ..] | [0, _, 0, ..] => {
+                text_file::decode(bytes, None).unwrap_or_default().into()
+            }
             _ => String::from_utf8_lossy(bytes),
         };
         let text = text.trim_start_matches(|it: char| it == '\u{feff}' || it.is_whitespace()).trim_end();
-        let fields = if text.starts_with('{') {
-            serde_json::from_str(text).unwrap_or_else(|_| fields_of_broken_json(text))
-        } else if text.trim_matches('"').eq_ignore_ascii_case("deny") {
-            Map::from_iter([(RESULT.to_owned(), "deny".into())])
-        } else {
-            fields_of_form(text)
+        // A framework makes a JSON string of the JSON that its handler returns as text.
+        let inner = text.starts_with('"').then(|| serde_json::from_str::<String>(text).ok()).flatten();
+        let fields = match inner.as_deref().map_or(text, str::trim) {
+            text if text.starts_with('{') && inner.is_none() => {
+                serde_json::from_str(text).unwrap_or_else(|_| fields_of_broken_json(text))
+            }
+            word if decision_of(word) != Decision::Allow => {
+                Map::from_iter([(RESULT.to_owned(), word.into())])
+            }
+            text => fields_of_form(text)
                 .filter(|fields| !fields.is_empty())
-                .unwrap_or_else(|| fields_behind_output(text))
+                .unwrap_or_else(|| fields_behind_output(text)),
         };
-        Body { fields }
+        Body { fields, is_cut_json: bytes.len() > BODY_BYTES_MAX && text.starts_with('{') }
     }
 
     pub fn decision(&self) -> Decision {
         let result = self.fields.iter().find(|(name, _)| name.eq_ignore_ascii_case(RESULT));
-        match result.map(|(_, value)| value).and_then(Value::as_str).map(str::trim) {
-            Some(word) if word.eq_ignore_ascii_case("deny") => Decision::Deny,
-            Some(word) if word.eq_ignore_ascii_case("ignore") => Decision::Ignore,
+        match result.map(|(_, value)| value) {
+            Some(Value::String(word)) if word.trim().eq_ignore_ascii_case("allow") => Decision::Allow,
+            Some(Value::String(word)) if decision_of(word) != Decision::Allow => decision_of(word),
+            Some(Value::Bool(false)) => Decision::Deny,
+            // Open Policy Agent has its decisions there.
+            Some(Value::Object(inner)) if has_false_flag(inner) => Decision::Deny,
+            _ if has_false_flag(&self.fields) => Decision::Deny,
             _ => Decision::Allow,
         }
     }
@@ -67,6 +85,22 @@ impl Body {
     }
 }
 
+fn decision_of(word: &str) -> Decision {
+    let is = |other: &str| word.trim().eq_ignore_ascii_case(other);
+    match DENIALS.split(' ').any(is) {
+        true => Decision::Deny,
+        false if is("ignore") => Decision::Ignore,
+        false => Decision::Allow,
+    }
+}
+
+fn has_false_flag(fields: &Map<String, Value>) -> bool {
+    fields.iter().any(|(name, value)| {
+        FLAGS.iter().any(|flag| name.eq_ignore_ascii_case(flag))
+            && (*value == false || value.as_str().is_some_and(|word| word.eq_ignore_ascii_case("false")))
+    })
+}
+
 /// Finds the verdict in an object that is cut off or followed by other output, such as a warning of the service's framework.
 fn fields_of_broken_json(text: &str) -> Map<String, Value> {
     if let Some(Ok(fields)) = serde_json::Deserializer::from_str(text).into_iter().next() {
@@ -78,11 +112,14 @@ fn fields_of_broken_json(text: &str) -> Map<String, Value> {
         let value = behind.find_map(|rest| rest.strip_prefix(':'))?.trim_start_matches(is_filler);
         Some((name.to_owned(), value.split(|it: char| !it.is_alphanumeric()).next()?.into()))
     };
-    [RESULT, IS_SUPERUSER].into_iter().filter_map(field).collect()
+    [RESULT, IS_SUPERUSER].into_iter().chain(FLAGS).filter_map(field).collect()
 }
 
-/// Finds the verdict in an object that follows other output. Such an object sets no mountpoint, and a list has no verdict.
+/// Finds the verdict in XML, or in an object that follows other output. Such an object sets no mountpoint, and a list has no verdict.
 fn fields_behind_output(text: &str) -> Map<String, Value> {
+    if let Some((word, _)) = text.split_once("<result>").and_then(|(_, rest)| rest.split_once('<')) {
+        return Map::from_iter([(RESULT.to_owned(), word.into())]);
+    }
     let object = text.find('{').filter(|_| !text.starts_with("[{")).map(|start| &text[start..]);
     let mut fields = object.map(fields_of_broken_json).unwrap_or_default();
     fields.remove("mountpoint");
@@ -98,7 +135,7 @@ fn fields_of_form(text: &str) -> Option<Map<String, Value>> {
             return None;
         }
         let name = decoded(name);
-        if [RESULT, IS_SUPERUSER].contains(&name.trim()) {
+        if [RESULT, IS_SUPERUSER].into_iter().chain(FLAGS).any(|known| known == name.trim()) {
             fields.insert(name.trim().to_owned(), decoded(value).into());
         }
     }
@@ -144,6 +181,9 @@ mod tests {
                 "result=?",
                 "is_superuser=true&reason=no such user&result=?\r\n",
                 "%72esult=+?%20",
+                "?\n",
+                r#""{\"result\": \"?\"}""#,
+                "<answer><result>?</result></answer>",
             ] {
                 for text in [pattern.replace('?', word), pattern.replace('?', &word.to_uppercase())] {
                     let body = Body::read(text.as_bytes());
@@ -159,6 +199,16 @@ mod tests {
             br#"{"result":"\u0064eny"}"#,
             b"deny\n",
             b"\"deny\"",
+            &utf16[2..],
+            b"false",
+            br#"{"result":false}"#,
+            br#"{"result":false,"why":"cut o"#,
+            br#"{"result":"False"}"#,
+            br#"{"result":"denied"}"#,
+            br#"{"result":{"allow":false}}"#,
+            br#"{"Ok":false,"Error":"no such user"}"#,
+            br#"{"success":false,"result":null}"#,
+            b"allowed=false",
         ] {
             assert_eq!(Body::read(bytes).decision(), Decision::Deny, "{bytes:?}");
         }
@@ -174,6 +224,10 @@ mod tests {
             r#"{"result":"allow"}"#,
             r#"{"result":"ok","message":"deny"}"#,
             r#"{"result":0}"#,
+            "true",
+            r#"{"result":true,"ok":true}"#,
+            r#"{"code":0,"result":null}"#,
+            r#"{"result":"allow","authenticated":false}"#,
             r#"{"result":{"result":"deny"}}"#,
             r#"[{"result":"deny"}]"#,
             r#"{"is_superuser":true}"#,

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
+use config::foreign_file::{self, Expected};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::pkey::{Id, PKey, Public};
@@ -102,8 +103,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
     let public = || {
         PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der()
     };
-    let keys =
-        of_public_key(&public().or_else(|_| private()).map_err(|_| "it has no public key in PEM format")?)?;
+    let no_key = |_| {
+        foreign_file::explain(&text, Expected::Pem)
+            .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
+    };
+    let keys = of_public_key(&public().or_else(|_| private()).map_err(no_key)?)?;
     if keys.iter().any(Key::is_weak) {
         tracing::warn!(file = %path.display(), "auth.jwt.pubkey has less than 2,048 bits and should be replaced");
     }

@@ -54,7 +54,7 @@ async fn each_status_of_nginx_has_the_meaning_of_4_4() {
     // `None` is a fault: the chain decides, and the client may come again.
     let cases = [
         ("200", Some(LoginAnswer::Allow(Grant::default())), Some(Some(Allow))),
-        ("line", Some(LoginAnswer::Allow(Grant::default())), Some(Some(Allow))),
+        ("line", Some(LoginAnswer::Unknown), Some(None)),
         ("ignore", Some(LoginAnswer::Unknown), Some(None)),
         ("400", Some(LoginAnswer::Deny(BadUserNameOrPassword)), Some(Some(Deny))),
         ("401", Some(LoginAnswer::Deny(BadUserNameOrPassword)), Some(Some(Deny))),
@@ -80,7 +80,7 @@ async fn each_status_of_nginx_has_the_meaning_of_4_4() {
             assert_eq!(answer.ok(), acl, "{path}");
         }
         let back_end = open(dir.path(), &conf(&url, "200", path, "200"));
-        let is_superuser = ["200", "line", "ignore"].contains(&path);
+        let is_superuser = path == "200";
         let grant = Grant { is_superuser, ..Grant::default() };
         assert_eq!(login(&*back_end).await, Ok(LoginAnswer::Allow(grant)), "{path}");
     }
@@ -95,6 +95,7 @@ async fn a_verdict_in_the_body_counts_for_all_three_requests() {
     let admitted = LoginAnswer::Allow(Grant::default());
     for (body, expected, verdict, is_superuser) in [
         (r#"{"result":"deny","is_superuser":true}"#, &denied, Some(Verdict::Deny), false),
+        (r#"{"result":false}"#, &denied, Some(Verdict::Deny), false),
         ("result=deny", &denied, Some(Verdict::Deny), false),
         (r#"{"result":"ignore"}"#, &passed, None, false),
         (r#"{"result":"allow","is_superuser":false}"#, &admitted, Some(Verdict::Allow), false),
@@ -114,6 +115,40 @@ async fn a_verdict_in_the_body_counts_for_all_three_requests() {
         let back_end = open(dir.path(), &conf(&url, "yes", "body", "yes"));
         let grant = Grant { is_superuser, ..Grant::default() };
         assert_eq!(login(&*back_end).await, Ok(LoginAnswer::Allow(grant)), "{body}");
+    }
+}
+
+#[tokio::test]
+async fn a_compressed_answer_counts_and_an_unreadable_one_admits_nobody() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let server = format!(
+        r#"listen 127.0.0.1:{port}; gzip on; gzip_min_length 1; gzip_types *;
+        location = /yes {{ return 200 '{{"result":"allow"}}'; }} location = /no {{ return 200 '{{"result":"deny"}}'; }}
+        location = /br {{ gzip off; add_header Content-Encoding br; return 200 unreadable; }}"#
+    );
+    let _nginx = nginx::start(dir.path(), port, &server);
+    let headers =
+        ["auth", "super", "acl"].map(|it| format!("\nauth.http.{it}_req.headers.accept_encoding = gzip"));
+    let open_with = |login, others| {
+        open(
+            dir.path(),
+            &(conf(&format!("http://127.0.0.1:{port}/"), login, others, others) + &headers.concat()),
+        )
+    };
+    for (path, expected, verdict) in [
+        (
+            "yes",
+            Some(LoginAnswer::Allow(Grant { is_superuser: true, ..Grant::default() })),
+            Some(Some(Verdict::Allow)),
+        ),
+        ("no", Some(LoginAnswer::Deny(Denial::NotAuthorized)), Some(Some(Verdict::Deny))),
+        ("br", None, None),
+    ] {
+        let back_end = open_with(path, path);
+        assert_eq!(login(&*back_end).await.ok(), expected, "{path}");
+        assert_eq!(back_end.authorize(&client(None), Operation::PUBLISH, "a").await.ok(), verdict, "{path}");
+        let grant = Grant { is_superuser: path == "yes", ..Grant::default() };
+        assert_eq!(login(&*open_with("yes", path)).await, Ok(LoginAnswer::Allow(grant)), "{path}");
     }
 }
 

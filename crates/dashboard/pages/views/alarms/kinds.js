@@ -287,6 +287,11 @@ function kinds() {
       text: t("Clients that EMQX 5 would refuse may get in."),
       todo: t("Set up the same protection here. Then remove the variables and files that the alarm names, and restart the node."),
     },
+    open_access: {
+      title: t("Strangers can get in"),
+      text: t("A shipped value that everybody knows, or a login without a password, is in force."),
+      todo: t("Change the setting that the alarm names."),
+    },
     shipped_acl_unanswered: {
       title: t("A shipped ACL setting has never worked"),
       text: t("An authentication back end also gets ACL queries, and has never answered. The other sources decide."),

@@ -10,7 +10,7 @@ import { reported, translated } from "../../reported.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
-/** @typedef {{ node: string, check: string, result: "ok" | "wrong" | "skipped", found: string, advice: string }} Finding */
+/** @typedef {{ node: string, check: string, result: "ok" | "wrong" | "warning" | "skipped", found: string, advice: string }} Finding */
 
 export function Doctor() {
   const [state, setState] = useState(
@@ -46,7 +46,7 @@ export function Doctor() {
 
 /** @param {{ findings: Finding[] }} props */
 function Findings({ findings }) {
-  const wrong = findings.filter((one) => one.result === "wrong");
+  const wrong = findings.filter((one) => one.result === "wrong" || one.result === "warning");
   const fine = findings.filter((one) => one.result === "ok");
   /** @type {import("../../parts/table.js").Column<Finding>[]} */
   const columns = [
@@ -58,7 +58,7 @@ function Findings({ findings }) {
     ${wrong.length === 0 && html`<p class="message good">${t("All {n} checks are fine.", { n: fine.length })}</p>`}
     ${wrong.map(
       (one) =>
-        html`<div class="message bad"><h3>${one.node}: ${translated(one.check)}</h3><p>${reported(one.found)}</p><p><b>${reported(one.advice)}</b></p></div>`,
+        html`<div class="message ${one.result === "wrong" ? "bad" : "warn"}"><h3>${one.node}: ${translated(one.check)}</h3><p>${reported(one.found)}</p><p><b>${reported(one.advice)}</b></p></div>`,
     )}
     <details>
       <summary>${t("Show the checks that are fine: {n}", { n: fine.length })}</summary>

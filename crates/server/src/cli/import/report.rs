@@ -1,10 +1,10 @@
 //! The report of an import: what is taken over, what is not, and what keeps the node from starting.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use auth::AccountKind;
-use config::{Secret, Settings};
+use config::Settings;
 use emqx4::Data;
 use platform::Clock;
 use serde::Serialize;
@@ -28,6 +28,9 @@ pub(super) struct Report {
     pub running: Option<u32>,
     /// Files of the old database that cannot be read, a line each.
     pub unreadable: Vec<String>,
+    /// The advice if the list of plugins is missing. Nothing is imported without it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_plugins: Option<String>,
     /// Number of files that are copied to this installation.
     pub files: usize,
     /// Numbers of records that are taken over.
@@ -55,6 +58,21 @@ pub(super) fn missing_lists(settings: &Settings) -> impl Iterator<Item = String>
     })
 }
 
+/// Returns the advice if nothing says which plugins checked the logins of the old node.
+pub(super) fn missing_plugins(settings: &Settings, old_data: &Path) -> Option<String> {
+    let list = &settings.modules.plugin_file;
+    let is_known =
+        list.path.exists() || !list.forced.is_empty() || settings.values.entry("plugins.enabled").is_some();
+    (!is_known).then(|| {
+        format!(
+            "{} was not found. It switches authentication on. Copy that file of the old node to {}. If it had no plugin for \
+             authentication, a file with the line {{emqx_retainer, true}}. is enough",
+            list.shown,
+            old_data.display()
+        )
+    })
+}
+
 impl Report {
     /// Examines the settings. `shown` makes the texts name the files of this installation.
     pub fn new(settings: &Settings, shown: impl Fn(&str) -> String) -> Report {
@@ -70,15 +88,10 @@ impl Report {
             }
             Err(why) => report.faults.extend(why.lines().map(&shown)),
         }
+        notes.extend(settings.exposures().into_iter().map(|exposure| exposure.text));
         notes.extend(settings.session_risks());
         notes.extend(texts::without_effect(settings, |key| !settings.values.is_as_shipped(key)));
         report.notes.extend(notes.iter().map(|note| shown(note)));
-        if settings.node.cookie == Secret::new("emqxsecretcookie".to_owned()) {
-            report.notes.push(
-                "node.cookie has its public default: set one of your own before a second node joins"
-                    .to_owned(),
-            );
-        }
         let keys = settings.all_listeners().filter_map(|listener| listener.tls.as_ref());
         let mut keys = keys.flat_map(|tls| tls.certificates.iter().map(|(_, key)| key));
         let is_example = |key: &PathBuf| {
@@ -165,7 +178,7 @@ impl Report {
 
     /// True if the node would start now, with all listeners.
     pub fn is_fine(&self) -> bool {
-        self.faults.is_empty() && self.unreadable.is_empty()
+        self.faults.is_empty() && self.unreadable.is_empty() && self.missing_plugins.is_none()
     }
 
     /// Returns the text for the operator.
@@ -200,6 +213,7 @@ impl Report {
         section("To know", self.notes.iter().cloned().chain(backup).collect());
         section("To mend, as the node cannot start with all listeners", self.faults.clone());
         section("To mend, as these files cannot be read", self.unreadable.clone());
+        section("To mend, as the node could admit everybody", Vec::from_iter(self.missing_plugins.clone()));
         text + &match (self.running, &self.stored) {
             (_, Some(_)) if self.is_fine() => {
                 format!("The node in {} can start: emqx start", self.installation.display())

@@ -1,0 +1,152 @@
+//! The parameters that all lists share: `page`, `limit`, `node` and `topic`. Other unknown ones are ignored, as in 4.4, and named in
+//! `warnings`. A deletion refuses them.
+
+use std::sync::Arc;
+
+use axum::http::Method;
+use serde_json::Value;
+
+use super::paths::OPEN;
+use crate::api::topics::endpoints;
+use crate::rest::request::unknown_filter;
+use crate::rest::{Answer, Endpoint, Listing, Page, Request, Result, Scope};
+use crate::state::Admin;
+
+/// Most warnings in an answer.
+const WARNINGS_MAX: usize = 20;
+
+/// Calls the handler of an endpoint.
+pub(super) async fn answer(endpoint: &Endpoint, admin: &Arc<Admin>, mut request: Request) -> Result<Answer> {
+    let Some(known) = filters(endpoint) else { return (endpoint.handler)(admin, request).await };
+    // To empty a whole cache does no harm.
+    if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {
+        request.check_filters(known)?;
+    }
+    let mut selection = Selection::of(endpoint, admin, &mut request).await;
+    let warnings = std::mem::take(&mut selection.warnings);
+    Ok(selection.apply(endpoint, admin, request).await?.with_warnings(&warnings))
+}
+
+/// The filters of an endpoint that reads or deletes a collection. `None` for other endpoints, whose query string selects nothing.
+fn filters(Endpoint { method, path, types, .. }: &Endpoint) -> Option<&'static [&'static str]> {
+    let is_collection = types.has_pages || !path.ends_with('}');
+    let selects = [Method::GET, Method::DELETE].contains(method) && !OPEN.contains(path);
+    (is_collection && selects).then_some(types.query)
+}
+
+/// True if the handler also serves a path below `nodes/{node}`.
+fn has_twin_for_one_node(endpoint: &Endpoint) -> bool {
+    let of_node = endpoint.path.replacen("/api/v4/", "/api/v4/nodes/{node}/", 1);
+    endpoints().any(|other| other.path == of_node)
+}
+
+/// The part of a request that its handler does not know.
+#[derive(Default)]
+struct Selection {
+    /// Fields that an item must have, with their values.
+    fields: Vec<(String, String)>,
+    /// A list without pages of its own is cut.
+    is_cut: bool,
+    /// The request names a node that has no items, as it does not run.
+    is_empty: bool,
+    warnings: Vec<String>,
+}
+
+impl Selection {
+    /// Gives the request the parameters that its handler knows under other names.
+    async fn of(endpoint: &Endpoint, admin: &Admin, request: &mut Request) -> Selection {
+        let mut selection = Selection::default();
+        let names = request.unknown_filters(endpoint.types.query);
+        let fields = (!names.is_empty()).then(|| endpoint.types.item_fields()).flatten();
+        for name in names {
+            let value = request.query(&name).unwrap_or_default().to_owned();
+            let is_field = fields.as_ref().is_some_and(|fields| fields.contains(&name));
+            match name.as_str() {
+                // A form sends the fields that were left empty too.
+                "page" | "limit" | "node" | "topic" if fields.is_some() && value.is_empty() => {}
+                "page" | "limit" if fields.is_some() => {
+                    selection.add_paging(endpoint, request, &name, &value)
+                }
+                "node" if is_field => selection.add_node(endpoint, admin, request, &value).await,
+                "node" if fields.is_some() && has_twin_for_one_node(endpoint) => request.set_node(value),
+                "topic" if is_field => selection.fields.push((name, value)),
+                _ => selection.warn(unknown_filter(&name, endpoint.types.query)),
+            }
+        }
+        selection
+    }
+
+    fn warn(&mut self, text: String) {
+        self.warnings.extend((self.warnings.len() < WARNINGS_MAX).then_some(text));
+    }
+
+    fn add_paging(&mut self, endpoint: &Endpoint, request: &mut Request, name: &str, value: &str) {
+        let own_name = format!("_{name}");
+        match value.parse::<u64>() {
+            _ if request.query(&own_name).is_some() => {
+                self.warn(format!("{name} is ignored beside {own_name}"))
+            }
+            Ok(number) if number > 0 || name == "page" => {
+                request.set_query(&own_name, number);
+                self.is_cut = !endpoint.types.has_pages;
+            }
+            _ => self.warn(format!("{name} is ignored, as it is no number from 1")),
+        }
+    }
+
+    async fn add_node(&mut self, endpoint: &Endpoint, admin: &Admin, request: &mut Request, name: &str) {
+        let name = match request.node_named(Some(name)) {
+            Scope::Node(other) => other,
+            _ => admin.node.name.clone(),
+        };
+        let is_running = admin.node.status().await.running_nodes.contains(&name);
+        if !is_running {
+            self.warn(format!("{name} is not a running member of this cluster"));
+        }
+        // These lists are long, and their handlers can ask one node alone.
+        if endpoint.types.has_pages && has_twin_for_one_node(endpoint) {
+            self.is_empty = !is_running;
+            request.set_node(name);
+        } else {
+            self.fields.push(("node".to_owned(), name));
+        }
+    }
+
+    async fn apply(self, endpoint: &Endpoint, admin: &Arc<Admin>, request: Request) -> Result<Answer> {
+        if self.is_empty {
+            return Answer::list(&Listing::<Value> { items: Vec::new(), count: 0 }, request.page()?);
+        }
+        if self.fields.is_empty() && !self.is_cut {
+            return (endpoint.handler)(admin, request).await;
+        }
+        let is_paged = endpoint.types.has_pages || self.is_cut;
+        let page = if is_paged { request.page()? } else { Page { page: 1, limit: usize::MAX } };
+        let mut listing = Listing { items: Vec::new(), count: 0 };
+        // Only one page of the whole list is in memory at a time.
+        for number in 1_usize.. {
+            let mut part = request.clone();
+            part.set_query("_page", number);
+            part.set_query("_limit", Page::LIMIT_MAX);
+            let Answer::Json(body) = (endpoint.handler)(admin, part).await? else { break };
+            let mut answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+            for item in answer["data"].as_array_mut().map(std::mem::take).unwrap_or_default() {
+                if self.fields.iter().all(|(name, value)| item[name] == *value) {
+                    let is_wanted = listing.count >= page.skip() && listing.items.len() < page.limit;
+                    listing.items.extend(is_wanted.then_some(item));
+                    listing.count += 1;
+                }
+            }
+            if answer["meta"]["hasnext"] != true {
+                if !is_paged {
+                    answer["data"] = listing.items.into();
+                    return Ok(Answer::Json(answer.to_string().into_bytes()));
+                }
+                if answer["meta"]["silent"].is_array() {
+                    return Answer::cluster_list(&listing, page);
+                }
+                break;
+            }
+        }
+        Answer::list(&listing, page)
+    }
+}

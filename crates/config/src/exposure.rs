@@ -1,0 +1,143 @@
+//! Shipped values that let strangers in. Alarms, `check_conf`, `cluster doctor` and the answers to changes all read this one list (ADR 0073).
+
+use crate::settings::Settings;
+use crate::settings::gateways::Options;
+use crate::settings::listener::Listener;
+use crate::settings::zone::Anonymous;
+use crate::value::{ListenAddress, Secret};
+
+/// The cookie of the shipped configuration, which everybody knows.
+pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
+
+/// A way into the node that its operator has probably not chosen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Exposure {
+    /// One word: the plugin that opens the way, or `cookie` or `internal_zone`.
+    pub name: &'static str,
+    /// A sentence with the remedy.
+    pub text: String,
+}
+
+type Check = fn(&Settings) -> Option<String>;
+
+const CHECKS: [(&str, Check); 4] = [
+    ("cookie", cookie),
+    ("internal_zone", internal_zone),
+    ("emqx_auth_jwt", jwt_secret),
+    ("emqx_stomp", stomp_logins),
+];
+
+impl Exposure {
+    /// True if the plugin with this name can cause one.
+    pub fn is_possible_by(plugin: &str) -> bool {
+        CHECKS.iter().any(|(name, _)| *name == plugin)
+    }
+}
+
+impl Settings {
+    /// Returns the ways in which strangers get into a node with these settings.
+    pub fn exposures(&self) -> Vec<Exposure> {
+        CHECKS.iter().filter_map(|(name, check)| Some(Exposure { name, text: check(self)? })).collect()
+    }
+
+    fn refuses_anonymous(&self) -> bool {
+        self.zones.values().any(|zone| zone.allow_anonymous != Anonymous::Allow)
+    }
+}
+
+fn cookie(settings: &Settings) -> Option<String> {
+    let node = &settings.node;
+    let is_shipped = |cookie: &Secret| cookie.reveal() == SHIPPED_COOKIE;
+    let key = if is_shipped(&node.cookie) {
+        "node.cookie"
+    } else {
+        node.cookie_accept.iter().any(is_shipped).then_some("node.cookie_accept")?
+    };
+    let address = node.dist_use_interface;
+    (!address.to_canonical().is_loopback()).then(|| {
+        format!(
+            "{key} has the shipped cookie, and the cluster port listens on {address}. Everybody who reaches that port can join the \
+             cluster. Set a secret cookie, or node.dist_use_interface = 127.0.0.1 for a single node"
+        )
+    })
+}
+
+/// The shipped zone `internal` is meant for loopback.
+fn internal_zone(settings: &Settings) -> Option<String> {
+    let is_open = |listener: &&Listener| {
+        listener.zone.name == "internal"
+            && listener.zone.allow_anonymous == Anonymous::Allow
+            && matches!(listener.address, ListenAddress::Socket(at) if !at.ip().to_canonical().is_loopback())
+    };
+    let listener = settings.listeners.iter().find(is_open).filter(|_| settings.refuses_anonymous())?;
+    Some(format!(
+        "{} on {} admits everybody, although the node refuses anonymous clients: bind it to 127.0.0.1, or give it another zone than internal",
+        listener.full_name(),
+        listener.address
+    ))
+}
+
+/// Beside a public key or a key set, the shipped secret is not used.
+fn jwt_secret(settings: &Settings) -> Option<String> {
+    let is_set = |key| settings.values.entry(key).is_some();
+    let is_open = settings.modules.plugins.is_on("emqx_auth_jwt")
+        && settings.values.is_as_shipped("auth.jwt.secret")
+        && !is_set("auth.jwt.pubkey")
+        && !is_set("auth.jwt.jwks");
+    is_open.then(|| "auth.jwt.secret is the shipped one: everybody can sign tokens with it".to_owned())
+}
+
+fn stomp_logins(settings: &Settings) -> Option<String> {
+    let stomp = settings.gateways.iter().find_map(|gateway| match &gateway.options {
+        Options::Stomp(stomp) => Some(stomp),
+        _ => None,
+    })?;
+    let has_guest = stomp.login == "guest" && stomp.passcode.reveal() == "guest";
+    let remedy = match (stomp.allow_anonymous, has_guest) {
+        (true, true) => "set stomp.allow_anonymous = false, and change stomp.default_user.passcode",
+        (true, false) => "set stomp.allow_anonymous = false",
+        (false, true) => "change stomp.default_user.passcode",
+        (false, false) => return None,
+    };
+    settings
+        .refuses_anonymous()
+        .then(|| format!("STOMP admits everybody, although the node refuses anonymous clients: {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Environment, load};
+
+    #[test]
+    fn a_shipped_value_is_an_exposure_only_where_it_lets_strangers_in() {
+        let root = tempfile::tempdir().unwrap();
+        // The cases change the built-in configuration, with a cookie of its own.
+        for (variables, expected) in [
+            ("", ""),
+            ("NODE__COOKIE=emqxsecretcookie", "cookie"),
+            ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=10.0.0.1", "cookie"),
+            ("NODE__COOKIE=emqxsecretcookie NODE__DIST_USE_INTERFACE=127.0.0.1", ""),
+            ("NODE__COOKIE_ACCEPT=old,emqxsecretcookie", "cookie"),
+            ("LOADED_PLUGINS=emqx_stomp", ""),
+            ("LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=false", "emqx_stomp"),
+            ("LOADED_PLUGINS=emqx_stomp ZONE__EXTERNAL__ALLOW_ANONYMOUS=false", "emqx_stomp"),
+            ("LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=false STOMP__ALLOW_ANONYMOUS=false", "emqx_stomp"),
+            (
+                "LOADED_PLUGINS=emqx_stomp ALLOW_ANONYMOUS=false STOMP__ALLOW_ANONYMOUS=false STOMP__DEFAULT_USER__PASSCODE=p",
+                "",
+            ),
+            ("LOADED_PLUGINS=emqx_auth_jwt", "emqx_auth_jwt"),
+            ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__SECRET=own", ""),
+            ("ALLOW_ANONYMOUS=false", ""),
+            ("LISTENER__TCP__INTERNAL=11883", ""),
+            ("LISTENER__TCP__INTERNAL=11883 ALLOW_ANONYMOUS=false", "internal_zone"),
+        ] {
+            let mut environment = Environment::of([("EMQX_NODE__COOKIE", "own")]);
+            for (name, value) in variables.split(' ').filter_map(|pair| pair.split_once('=')) {
+                environment.set(&format!("EMQX_{name}"), value);
+            }
+            let found = load(root.path(), &environment).unwrap().exposures();
+            assert_eq!(found.iter().map(|it| it.name).collect::<String>(), expected, "{variables}");
+        }
+    }
+}
