@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Test: the answers of the REST API and of `emqx_ctl --json` have all fields that each release has given, with the same types.
+# Takes: 40 s
+#
+# Usage: tests/stored/answers.sh [RELEASE]     with a release that tools/released.sh lists, it records tests/stored/RELEASE/answers.txt.xz
+set -euo pipefail
+if (($#)); then
+	release=$("$(dirname "$0")/../../tools/released.sh" --name "$1")
+	INSTALLATION=$("$(dirname "$0")/../../tools/released.sh" "$1")
+fi
+. "$(dirname "$0")/../lab/lib.sh"
+lab 2
+
+for h in s1 s2; do
+	node $h emqx@$h.emqx.io acl_cache_ttl=1h
+	echo '{emqx_mod_acl_internal, true}. {emqx_mod_delayed, true}.' >"$DIR/$h/data/loaded_modules"
+done
+plugins=$DIR/s1/etc/plugins
+printf 'bridge.mqtt.b.address = s2.emqx.io:1883\nbridge.mqtt.b.start_type = manual\n' >"$plugins/emqx_bridge_mqtt.conf"
+printf 'exhook.server.a.url = http://127.0.0.1:8098\n' >"$plugins/emqx_exhook.conf"
+echo '{"version":"4.4","users":[]}' >"$DIR/s1/export.json"
+start s1
+start s2
+LAB_TIMEOUT=900 on s1 python3 -B "$PWD/tests/stored/answers/compare.py" ${release:-}
