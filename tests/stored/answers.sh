@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the answers of the REST API and of `emqx_ctl --json` have all fields that each release has given, with the same types.
-# Takes: 40 s
+# Takes: 50 s
 #
 # Usage: tests/stored/answers.sh [RELEASE]     with a release that tools/released.sh lists, it records tests/stored/RELEASE/answers.txt.xz
 set -euo pipefail

@@ -200,7 +200,13 @@ async fn publish(admin: &Admin, request: Request) -> Result<Answer> {
     if !wants_ids {
         return Answer::ok();
     }
-    Answer::data(&if is_list { MessageIds::MsgIds(ids.collect()) } else { MessageIds::MsgId(message_id()) })
+    let ids = if is_list { MessageIds::MsgIds(ids.collect()) } else { MessageIds::MsgId(message_id()) };
+    let mut data = json!(ids);
+    // On the Unix socket each change has this field.
+    if !request.is_classic() {
+        data["result"] = "ok".into();
+    }
+    Answer::data(&data)
 }
 
 /// The result for one message of a list.
