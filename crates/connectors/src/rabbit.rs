@@ -112,6 +112,11 @@ impl Client {
         })
     }
 
+    /// Logs in on a connection of its own. On the shared one a request would wait behind a message that hangs.
+    pub async fn probe(&self) -> Result<(), String> {
+        self.servers[0].limits.answering(self.open_any()).await.flatten().map(drop)
+    }
+
     /// Publishes the messages in their order, and returns a confirm for each.
     pub async fn publish(
         &self,
@@ -124,7 +129,7 @@ impl Client {
             connection.publish(exchange, messages).await.inspect_err(|_| connection.exchanges.lock().clear())
         });
         match publishing.await {
-            Err(Error::TimedOut(why)) if Box::pin(self.check()).await.is_err() => Err(Error::Connection(why)),
+            Err(Error::TimedOut(why)) if Box::pin(self.probe()).await.is_err() => Err(Error::Connection(why)),
             other => other,
         }
     }
@@ -161,11 +166,15 @@ impl Client {
         if let Some(open) = &*current {
             return Ok(open.clone());
         }
+        Ok(current.insert(Arc::new(self.open_any().await?)).clone())
+    }
+
+    async fn open_any(&self) -> Result<Connection, String> {
         let mut errors = Vec::new();
         let opened =
             hedge(self.servers.len(), HEDGE_DELAY, |index| self.open(&self.servers[index]), &mut errors)
                 .await;
-        Ok(current.insert(Arc::new(opened.ok_or_else(|| errors.join("; "))?)).clone())
+        opened.ok_or_else(|| errors.join("; "))
     }
 
     async fn open(&self, server: &Server) -> Result<Connection, String> {

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::message::Publish;
-use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::delivery::{BoxFuture, Order, Outcome, Probed, Record, Sink, SinkLimits};
 use crate::sinks::data::FOREIGN;
 
 /// A full queue may refuse a message and take the next one. So for this time after a refusal, each key has one message in flight.
@@ -85,6 +85,10 @@ impl Sink for RabbitSink {
 
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.client.check())
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<Probed, String>> {
+        Box::pin(async { self.client.probe().await.map(|()| Probed::Answers) })
     }
 
     fn limits(&self) -> SinkLimits {
