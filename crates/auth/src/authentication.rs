@@ -112,6 +112,16 @@ impl Sources {
         Decision::Allow(grant)
     }
 
+    /// Lets in a client that a method has accepted. The password of MQTT-SN is that of its gateway.
+    fn allow_verified(&self, mut grant: Option<Arc<Grant>>, request: &LoginRequest<'_>) -> Decision {
+        if request.gateway.is_some_and(|kind| kind != config::gateways::Kind::Sn)
+            && request.password.is_some_and(|password| !password.is_empty())
+        {
+            Arc::make_mut(grant.get_or_insert_default()).has_own_password = true;
+        }
+        self.allow_with(grant, |grant| grant.is_verified = true)
+    }
+
     pub(crate) fn decide_step_by_step(
         &self,
         request: &LoginRequest<'_>,
@@ -161,9 +171,9 @@ impl Sources {
             }
             Ok(Answer::Allow(grant)) => {
                 trail.note(Source::User, Some(Verdict::Allow), || "A login method lets it in.".into());
-                self.allow_with(grant, |grant| grant.is_verified = true)
+                self.allow_verified(grant, request)
             }
-            Ok(Answer::Provisional(true)) => self.allow_with(None, |grant| grant.is_verified = true),
+            Ok(Answer::Provisional(true)) => self.allow_verified(None, request),
             Ok(Answer::Provisional(false)) => self.refuse(request, zone),
             Ok(Answer::Failed(why)) => {
                 let text =

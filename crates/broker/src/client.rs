@@ -144,6 +144,7 @@ pub(crate) struct Attaching {
     /// The most messages that the connection will have in flight.
     pub(crate) window: u16,
     pub(crate) probe: crate::replicated::request::Probe,
+    pub(crate) restriction: crate::ownership::Restriction,
 }
 
 /// A session in transit into the Raft log.

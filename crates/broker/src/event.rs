@@ -288,7 +288,7 @@ impl Cause {
             Cause::Gateway(Kind::Coap, End::TimedOut) => "check_alive",
             Cause::Gateway(_, End::Overslept) => "asleep_timeout",
             Cause::Gateway(_, End::ProtocolError) => "frame_error",
-            Cause::Normal | Cause::Gateway(_, End::Normal) => "normal",
+            Cause::Normal | Cause::Gateway(_, End::Normal | End::Unwanted) => "normal",
             Cause::Lost | Cause::Gateway(Kind::Stomp, End::Lost) => "tcp_closed",
             Cause::Gateway(_, End::Lost) => "closed",
             Cause::KeepAlive | Cause::Gateway(Kind::Sn, End::TimedOut) => "keepalive_timeout",

@@ -23,6 +23,8 @@ pub mod linked;
 mod lookup;
 mod mailbox;
 mod migration;
+mod owner_checks;
+mod ownership;
 mod parcel;
 mod pending;
 mod pending_conn;

@@ -9,6 +9,7 @@ use crate::client::{Arriving, ArrivingStep, Fetching, SessionRequest};
 use crate::effects::Effects;
 use crate::frame::{Publication, Reader, put_bytes, put_text};
 use crate::mailbox::{QueuedMessage, Replay};
+use crate::ownership::Admission;
 use crate::parcel::Parcel;
 use crate::routes::Destination;
 use crate::subscription::Options;
@@ -27,6 +28,8 @@ const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
 // Earlier releases ignore this kind.
 const WILL_PUBLISHED: u8 = 11;
+// Only a node that has asked about an owner gets this kind.
+const ADMISSION: u8 = 20;
 
 /// Stands for a timer that is not set.
 const NO_TIMER: u64 = u64::MAX;
@@ -185,6 +188,14 @@ pub(crate) enum HandoffMessage<'a> {
         discard: bool,
         stamp: Stamp,
     },
+    /// The same for an encoded [`crate::ownership::Claimant`]. Earlier releases overlook that, and without one this is an `Ask`.
+    AskAs {
+        discard: bool,
+        stamp: Stamp,
+        claimant: &'a [u8],
+    },
+    /// The answer to an `AskAs` without a claim.
+    Admission(Admission),
     /// Asks for the node with this key. It had asked the sender, which has given the session to the receiver.
     AskFor {
         key: u64,
@@ -265,6 +276,12 @@ impl HandoffMessage<'_> {
                 out.extend_from_slice(&[ASK, u8::from(*discard)]);
                 out.extend_from_slice(&stamp.encode());
             }
+            HandoffMessage::AskAs { discard, stamp, claimant } => {
+                out.extend_from_slice(&[ASK, u8::from(*discard)]);
+                out.extend_from_slice(&stamp.encode());
+                out.extend_from_slice(claimant);
+            }
+            HandoffMessage::Admission(admission) => out.extend_from_slice(&[ADMISSION, *admission as u8]),
             HandoffMessage::AskFor { key, discard, stamp } => {
                 out.extend_from_slice(&[ASK_FOR, u8::from(*discard)]);
                 out.extend_from_slice(&stamp.encode());
@@ -321,9 +338,13 @@ impl HandoffMessage<'_> {
         let (client, request) = (reader.text()?, reader.u64()?);
         let message = match reader.byte()? {
             ASK => {
-                let discard = reader.byte()? != 0;
-                HandoffMessage::Ask { discard, stamp: Stamp::decode(reader.take(16)?)? }
+                let (discard, stamp) = (reader.byte()? != 0, Stamp::decode(reader.take(16)?)?);
+                match reader.0 {
+                    [] => HandoffMessage::Ask { discard, stamp },
+                    claimant => HandoffMessage::AskAs { discard, stamp, claimant },
+                }
             }
+            ADMISSION => HandoffMessage::Admission(*Admission::ALL.get(usize::from(reader.byte()?))?),
             ASK_FOR => {
                 let discard = reader.byte()? != 0;
                 let stamp = Stamp::decode(reader.take(16)?)?;
@@ -468,6 +489,7 @@ mod tests {
         for message in [
             HandoffMessage::Ask { discard: true, stamp },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
+            HandoffMessage::Admission(Admission::Refuse),
             HandoffMessage::Give(None),
             HandoffMessage::Give(Some(&[1, 2])),
             HandoffMessage::Settled,

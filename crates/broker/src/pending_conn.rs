@@ -143,7 +143,9 @@ impl PendingConn {
         expiry: u32,
         out: &mut OutputBuffer,
     ) {
+        let names = self.info.listener.gateway.and_then(|_| self.names());
         let welcome = Welcome {
+            mountpoint: names.as_ref().and_then(|names| names.mount.as_deref()),
             session_present: is_present,
             assigned_id: self.info.assigned.then_some(&*self.info.client_id),
             expiry,

@@ -39,8 +39,8 @@ pub struct Registry {
     /// The masked destinations that may still run.
     out_of_reach: Vec<Destination>,
     /// Client ids whose last session has ended on this shard while a node out of reach has an older one, with the claim of that
-    /// last session.
-    ended: HashMap<Arc<str>, Stamp, FixedState>,
+    /// last session and its encoded [`crate::ownership::Claimant`].
+    ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
     /// The hashes of the client ids whose wills were published while a node is out of reach, and whether only the loss
     /// of their node was the cause.
     wills: HashMap<u64, bool, FixedState>,
@@ -161,17 +161,22 @@ impl Registry {
 
     /// The last session of a client has ended here: an older session on a node out of reach shall end when that node is back.
     /// Returns false if there is none, or no capacity to remember it.
-    pub(crate) fn end_older_later(&mut self, client: &Arc<str>, stamp: Stamp) -> bool {
+    pub(crate) fn end_older_later(
+        &mut self,
+        client: &Arc<str>,
+        stamp: Stamp,
+        claimant: impl FnOnce() -> Vec<u8>,
+    ) -> bool {
         let is_noted = self.is_left_behind(client) && self.ended.len() < ENDED_MAX;
         if is_noted {
-            self.ended.insert(Arc::clone(client), stamp);
+            self.ended.insert(Arc::clone(client), (stamp, claimant()));
         }
         is_noted
     }
 
     /// The claim of the client's last session if that has ended here since `stamp`.
-    pub(crate) fn take_ended_since(&mut self, client: &Arc<str>, stamp: Stamp) -> Option<Stamp> {
-        self.ended.remove(client).filter(|ended| *ended > stamp)
+    pub(crate) fn take_ended_since(&mut self, client: &Arc<str>, stamp: Stamp) -> Option<(Stamp, Vec<u8>)> {
+        self.ended.remove(client).filter(|(ended, _)| *ended > stamp)
     }
 
     /// Notes the publication of a will whose client may be connected to a node out of reach.

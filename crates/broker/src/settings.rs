@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use config::{Access, AclCacheRules, Broker, Retainer, SharedStrategy, Zone, Zones};
+use config::{Access, AclCacheRules, Broker, Retainer, SessionOwner, SharedStrategy, Zone, Zones};
 
 /// The part of the configuration that a shard acts on. The defaults are those of the shipped files.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,6 +15,8 @@ pub struct Settings {
     pub shared_ack: bool,
     /// True if client ids are unique in the cluster and sessions follow their clients (`broker.enable_session_registry`).
     pub registry: bool,
+    /// The clients that may take a session (`mqtt.session_owner`).
+    pub session_owner: SessionOwner,
     /// True if `$delayed/SECONDS/TOPIC` delays a message (the module `emqx_mod_delayed`).
     pub delayed: bool,
     /// True if some zone has `session_durability = quorum`.
@@ -37,6 +39,7 @@ impl Settings {
             group_strategies: broker.shared_strategy_of.clone().into_iter().collect(),
             shared_ack: broker.shared_dispatch_ack,
             registry: broker.enable_session_registry,
+            session_owner: broker.session_owner,
             delayed: false,
             replicates: false,
             retains: retainer.enabled,

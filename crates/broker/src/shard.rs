@@ -18,6 +18,7 @@
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
 //! | [`Pushes`] | sessions that this node offers to others | `push` |
+//! | [`OwnerChecks`] | connections that wait to learn who owns their client id | `ownership` |
 //! | [`HeldWills`] | wills of evicted clients that may come back, if the Raft log does not keep them | `wills` |
 
 mod absent;
@@ -43,6 +44,7 @@ mod handoff;
 mod in_place;
 mod merge;
 mod order;
+mod ownership;
 mod peers;
 mod publish;
 mod push;
@@ -80,6 +82,7 @@ use crate::group_backlog::GroupBacklog;
 use crate::groups::Rng;
 use crate::held_wills::HeldWills;
 use crate::lookup::SharedTargets;
+use crate::owner_checks::OwnerChecks;
 use crate::pending::{Pending, PendingAnswers};
 use crate::permissions::Permissions;
 use crate::publication_marks::{MigrationDedup, PublicationMarks};
@@ -139,6 +142,7 @@ pub struct Shard {
     dedup: MigrationDedup,
     pushes: Pushes,
     held_wills: HeldWills,
+    owner_checks: OwnerChecks,
     /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
     eviction_order: Vec<(u64, u32)>,
     pending: PendingAnswers,
@@ -196,6 +200,7 @@ impl Shard {
             dedup: MigrationDedup::default(),
             pushes: Pushes::default(),
             held_wills: HeldWills::default(),
+            owner_checks: Default::default(),
             eviction_order: Vec::new(),
             pending: PendingAnswers::new(),
             tickets: Tickets::default(),
@@ -384,8 +389,9 @@ impl Shard {
 
     /// The stream of a connection has ended.
     pub fn closed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
-        if let Some(slot) = self.clients.at(conn) {
-            self.lose_connection(slot, conn, now, fx);
+        match self.clients.at(conn) {
+            Some(slot) => self.lose_connection(slot, conn, now, fx),
+            None => self.owner_checks.forget(conn),
         }
     }
 
@@ -426,6 +432,7 @@ impl Shard {
         self.dedup.expire(now);
         self.expire_waits(now, fx);
         self.switch_back_some(now, fx);
+        self.expire_owner_checks(now, fx);
         self.publish_held_wills(now, now, fx);
         if self.group_backlog.wake_at().is_some_and(|at| at <= now) {
             self.serve_group_backlog(now, fx);
@@ -446,6 +453,7 @@ impl Shard {
     pub fn wake_at(&self) -> Option<Now> {
         if self.searching.is_empty() {
             let rare = earlier(self.group_backlog.wake_at(), self.held_wills.wake_at());
+            let rare = earlier(rare, self.owner_checks.wake_at());
             earlier(earlier(self.clients.wake_at(), self.outbox.wake_at()), rare)
         } else {
             Some(Now(0))

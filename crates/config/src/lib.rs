@@ -57,7 +57,7 @@ pub use settings::back_ends::sql::SqlBackEnd;
 pub use settings::back_ends::table::{BACK_ENDS, BackEndSettings};
 pub use settings::back_ends::{BackEndSource, BackEnds, ShippedLine};
 pub use settings::bridge::Bridge;
-pub use settings::broker::{Broker, SharedStrategy};
+pub use settings::broker::{Broker, SessionOwner, SharedStrategy};
 pub use settings::cluster::{
     AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion,
     K8sDiscovery, McastDiscovery, ProtoDist, StaticDiscovery,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::gateways::{Kind, Options};
-use net::listen::ListenSocket;
 use node::Node;
 use node::listeners::GatewayListener;
 use protocols::lwm2m::Objects;
@@ -138,10 +137,7 @@ impl Gateways {
                 let _ = tokio::time::timeout(RESTORE_WAIT, has_passed).await;
                 Thread::Lwm2m(gateway, objects, task)
             }
-            Options::Stomp(options) => {
-                let socket = ListenSocket::Tcp(ports[0].socket()?.into());
-                Thread::Stomp(tcp::start(name, node, ports[0].clone(), socket, options)?)
-            }
+            Options::Stomp(options) => Thread::Stomp(tcp::start(name, node, ports, options)?),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The driver of STOMP: one listening socket, and a machine for each connection.
+//! The driver of STOMP: its listening sockets, and a machine for each connection.
 //!
 //! Only a session counts towards the listener's `max_connections`. The other connections are strangers, and give way to new ones.
 
@@ -29,7 +29,6 @@ use client::{Client, Origin};
 use handshakes::{Handshake, Handshakes};
 use strangers::Strangers;
 
-const LISTENER: Token = Token(WAKE.0 - 1);
 const ACCEPTS_PER_TURN: usize = 64;
 /// Milliseconds until the next attempt if no connection can be accepted.
 const ACCEPT_PAUSE_MS: u64 = 20;
@@ -47,22 +46,26 @@ const WARNING_MS: u64 = 60_000;
 pub fn start(
     name: &str,
     node: Arc<Node>,
-    listener: Arc<GatewayListener>,
-    mut socket: ListenSocket,
+    listeners: &[Arc<GatewayListener>],
     settings: Arc<Stomp>,
 ) -> io::Result<Running<()>> {
-    thread::start(name, node.clone(), listener.clone(), |registry, pipes| {
-        let rules = listener.current();
-        rules.set_options(&socket);
-        registry.register(&mut socket, LISTENER, Interest::READABLE)?;
+    let first = listeners.first().ok_or_else(|| io::Error::other("a gateway needs a listener"))?;
+    thread::start(name, node.clone(), first.clone(), |registry, pipes| {
+        let mut ports = Vec::new();
+        for listener in listeners {
+            let (mut socket, token) =
+                (ListenSocket::Tcp(listener.socket()?.into()), Token(WAKE.0 - 1 - ports.len()));
+            listener.current().set_options(&socket);
+            registry.register(&mut socket, token, Interest::READABLE)?;
+            ports.push(Port { listener: listener.clone(), socket, token, accept_at: Some(Now(0)) });
+        }
+        let has_tls = listeners.iter().any(|listener| listener.current().tls.is_some());
         Ok(Tcp {
-            handshakes: rules.tls.is_some().then(|| Handshakes::start(pipes.waker())).transpose()?,
+            handshakes: has_tls.then(|| Handshakes::start(pipes.waker())).transpose()?,
             node,
             pipes,
-            listener,
+            ports,
             settings,
-            socket,
-            accept_at: Some(Now(0)),
             accepted: 0,
             clients: Slab::new(),
             strangers: Strangers::default(),
@@ -79,11 +82,8 @@ pub fn start(
 struct Tcp {
     node: Arc<Node>,
     pipes: Pipes,
-    listener: Arc<GatewayListener>,
+    ports: Vec<Port>,
     settings: Arc<Stomp>,
-    socket: ListenSocket,
-    /// Set while connections may wait that no event announces.
-    accept_at: Option<Now>,
     accepted: u64,
     /// The key of a client is also its token, its timer and the number of its session.
     clients: Slab<Client>,
@@ -98,6 +98,15 @@ struct Tcp {
     warnings: Warnings,
     /// Other threads have no queries for this gateway.
     nothing: (),
+}
+
+/// A listener with its socket.
+struct Port {
+    listener: Arc<GatewayListener>,
+    socket: ListenSocket,
+    token: Token,
+    /// Set while connections may wait that no event announces.
+    accept_at: Option<Now>,
 }
 
 /// The earliest time for the next warning of each kind.
@@ -117,26 +126,27 @@ fn may_warn(earliest: &mut Now, now: Now) -> bool {
 }
 
 impl Tcp {
-    fn accept(&mut self, registry: &Registry, now: Now) {
+    fn accept(&mut self, port: usize, registry: &Registry, now: Now) {
         for _ in 0..ACCEPTS_PER_TURN {
-            if self.accept_at.is_none_or(|at| now < at) {
+            if self.ports[port].accept_at.is_none_or(|at| now < at) {
                 return;
             }
             if self.handshakes.as_ref().is_some_and(Handshakes::is_full) {
-                self.accept_at = Some(now.plus(ACCEPT_PAUSE_MS));
+                self.ports[port].accept_at = Some(now.plus(ACCEPT_PAUSE_MS));
                 return;
             }
-            match self.socket.accept().and_then(|(socket, peer)| self.insert(socket, peer, registry, now)) {
+            let accepted = self.ports[port].socket.accept();
+            match accepted.and_then(|(socket, peer)| self.insert(port, socket, peer, registry, now)) {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.accept_at = None,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.ports[port].accept_at = None,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     if may_warn(&mut self.warnings.accept, now) {
-                        tracing::warn!(listener = %self.listener.current().id, %error, "cannot accept clients, trying again");
+                        tracing::warn!(listener = %self.ports[port].listener.current().id, %error, "cannot accept clients, trying again");
                     }
                     // Probably no descriptor is left.
                     self.evict_stranger();
-                    self.accept_at = Some(now.plus(ACCEPT_PAUSE_MS));
+                    self.ports[port].accept_at = Some(now.plus(ACCEPT_PAUSE_MS));
                 }
             }
         }
@@ -144,12 +154,14 @@ impl Tcp {
 
     fn insert(
         &mut self,
+        port: usize,
         mut socket: Socket,
         peer: SocketAddr,
         registry: &Registry,
         now: Now,
     ) -> io::Result<()> {
-        let rules = self.listener.current();
+        let listener = self.ports[port].listener.clone();
+        let rules = listener.current();
         if !rules.allows(peer.ip()) {
             return Ok(());
         }
@@ -160,7 +172,7 @@ impl Tcp {
         registry.register(&mut socket, Token(key), Interest::READABLE | Interest::WRITABLE)?;
         self.accepted += 1;
         let machine = Connection::new(SessionId(key as u32), self.settings.clone(), now);
-        let origin = Origin { peer, serial: self.accepted, listener: self.listener.clone() };
+        let origin = Origin { peer, serial: self.accepted, listener };
         let handshake_ends_at = now.plus(rules.handshake_timeout.as_millis() as u64);
         self.clients.insert(Client::new(origin, rules.stream(socket)?, machine, handshake_ends_at));
         self.serve(key, now);
@@ -256,7 +268,7 @@ impl Tcp {
                 Ok(false) => self.remove(key),
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
                     self.node.shared.gateway_traffic.lock().tls_failures += 1;
-                    tracing::warn!(peer = %client.origin.peer, listener = self.listener.current().id.as_str(), %error, "a TLS handshake failed");
+                    tracing::warn!(peer = %client.origin.peer, listener = client.origin.listener.current().id.as_str(), %error, "a TLS handshake failed");
                     self.remove(key);
                 }
                 Ok(true) | Err(_) => {
@@ -285,8 +297,8 @@ impl Driver for Tcp {
             if let Some(client) = self.clients.get_mut(event.token().0) {
                 client.note(event);
                 self.enqueue(event.token().0);
-            } else if event.token() == LISTENER {
-                self.accept_at.get_or_insert(now);
+            } else if let Some(port) = self.ports.iter_mut().find(|port| port.token == event.token()) {
+                port.accept_at.get_or_insert(now);
             }
         }
         self.take_back_handshakes();
@@ -306,12 +318,12 @@ impl Driver for Tcp {
             waiting -= 1;
             bytes += self.serve(key, now);
         }
-        self.accept(registry, now);
+        (0..self.ports.len()).for_each(|port| self.accept(port, registry, now));
         !self.ready.is_empty()
     }
 
     fn wake_at(&self) -> Option<Now> {
-        self.accept_at.into_iter().chain(self.timers.wake_at()).min()
+        self.ports.iter().filter_map(|port| port.accept_at).chain(self.timers.wake_at()).min()
     }
 
     fn stop(&mut self, now: Now) {

@@ -11,6 +11,9 @@ use crate::{Properties, QoS, Reason};
 /// The packet type of a [`Control`].
 pub const CONTROL: u8 = kind::AUTH;
 
+/// The user property of a CONNACK that tells a gateway the mount point of its client.
+pub const MOUNTPOINT: &str = "mountpoint";
+
 /// A request of a gateway about one of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the MQTT packets")]
@@ -64,6 +67,8 @@ pub enum End {
     Lost,
     /// The gateway stops.
     Shutdown,
+    /// The client has looked for an earlier session, and found none. The new session ends too, without its will.
+    Unwanted,
 }
 
 /// The first byte of the body.
@@ -79,8 +84,8 @@ mod tag {
 // The variants in the order of their numbers.
 const ACCESSES: [Access; 2] = [Access::Publish, Access::Subscribe];
 const LOSSES: [Loss; 4] = [Loss::QueueFull, Loss::TooLarge, Loss::Expired, Loss::Rejected];
-const ENDS: [End; 6] =
-    [End::Normal, End::TimedOut, End::Overslept, End::ProtocolError, End::Lost, End::Shutdown];
+const ENDS: [End; 7] =
+    [End::Normal, End::TimedOut, End::Overslept, End::ProtocolError, End::Lost, End::Shutdown, End::Unwanted];
 const LEVELS: [QoS; 3] = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
 
 impl<'a> Control<'a> {

@@ -1,4 +1,4 @@
-//! MQTT over WebSocket on a non-blocking [`Wire`]: the upgrade, binary messages, and answers to plain HTTP requests.
+//! MQTT or STOMP over WebSocket on a non-blocking [`Wire`]: the upgrade, messages, and answers to plain HTTP requests.
 
 mod decoder;
 mod deflate;
@@ -38,6 +38,17 @@ pub struct WebRules {
     pub port_header: String,
     /// Compression for clients that offer it; `None`: off.
     pub compression: Option<config::Deflate>,
+    pub content: Content,
+}
+
+/// The protocol inside a WebSocket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Content {
+    /// A stream of bytes in binary messages.
+    #[default]
+    Mqtt,
+    /// The client may send text too. Each write is one whole message, which is text if it is UTF-8.
+    Stomp,
 }
 
 /// Web pages that may connect.
@@ -125,8 +136,7 @@ impl WebStream {
             Answer::Incomplete => Err(io::ErrorKind::Interrupted.into()),
             Answer::Upgrade { request, response, forwarded, compression } => {
                 self.forwarded = (forwarded != Forwarded::default()).then_some(forwarded);
-                self.state =
-                    State::Open(Framed::new(head.split_off(request), rules.message_bytes_max, compression));
+                self.state = State::Open(Framed::new(head.split_off(request), rules, compression));
                 self.respond(&response)?;
                 self.read(buffer)
             }

@@ -89,8 +89,9 @@ impl<'a> Request<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are those of the MQTT packets")]
 pub enum Event<'a> {
-    /// The client has logged in.
-    Connected { session_present: bool, assigned_id: Option<&'a str> },
+    /// The client has logged in. Its `mountpoint` may come from the zone or from a back end. The broker puts it before all topics, and
+    /// state that a gateway shares between clients has to be kept apart by it.
+    Connected { session_present: bool, assigned_id: Option<&'a str>, mountpoint: &'a str },
     /// A message for the client. The broker does not repeat it on this connection, and does not limit those with QoS 0.
     Message(Publish<'a>),
     /// PUBACK, PUBREC, PUBREL or PUBCOMP.

@@ -8,6 +8,7 @@ mod heart_beats;
 mod login;
 mod message;
 mod output;
+mod parked;
 mod receipts;
 mod session;
 mod subscriptions;

@@ -110,3 +110,15 @@ fn cut_repeated_and_oversized_datagrams_publish_nothing() {
     assert_eq!(ask(&device, "PUT mqtt/a?c=d", b"end"), 204);
     assert_eq!(subscriber.lines_until("end"), [format!("a {longest}")]);
 }
+
+#[test]
+fn values_stay_within_the_mount_point_that_the_broker_has_chosen() {
+    let mut node = Node::new();
+    enable(&node, PLUGIN, "coap.zone = external");
+    node.set("zone.external.mountpoint", "%c/");
+    node.set("zone.external.use_username_as_clientid", "true");
+    let device = Device::new(node.start());
+    assert_eq!(ask(&device, "PUT ps/door?c=d&u=acme", b"open"), 201);
+    assert_eq!(ask(&device, "GET ps/door?c=d&u=bolt", b""), 404);
+    assert_eq!(ask(&device, "GET ps/door?c=d&u=acme", b""), 205);
+}

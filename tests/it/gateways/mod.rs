@@ -5,6 +5,7 @@ mod features;
 mod lwm2m;
 pub mod lwm2m_api;
 mod lwm2m_restarts;
+mod owners;
 mod plugins;
 mod sn;
 mod stomp;

@@ -176,3 +176,26 @@ fn topic_ids_go_on_at_another_node_and_after_a_crash_and_end_with_their_session(
     assert_eq!([(); 2].map(|()| watcher.message().line()), ["t/up x", "t/later x"]);
     assert!(sensor.register("t/in-doubt") > [16, 0], "the stopped member may have given out the next ids");
 }
+
+#[test]
+fn a_sleeper_wakes_up_at_another_node_and_a_forgotten_device_is_told_so() {
+    let mut nodes = cluster_with(3, |node| enable(node, PLUGIN, ""));
+    let sensor = Sensor::connected(&nodes[2], "dev", PERSISTENT);
+    sensor.send(b"\x12\x22\0\x01ab").gets(b"\x13\x20\0\0\0\x01\0").send(b"\x18\x10\0").gets(DISCONNECT);
+    // The records of a node reach the others in their order.
+    nodes[2].ctl(&["banned", "add", "clientid", "marker"]).ok();
+    until("the record of the sleep has arrived", || {
+        nodes[0].ctl(&["banned", "list"]).ok().contains("marker")
+    });
+    nodes[0].client("application").publish("ab", "kept", 1);
+    nodes[2].stop();
+
+    let woken = Sensor(Device::new(&nodes[0]));
+    woken.send(b"\x16").gets(DISCONNECT).send(b"\x16other").gets(DISCONNECT);
+    let got = woken.send(b"\x16dev").0.receive();
+    assert_eq!((got[1], &got[3..5], &got[7..]), (0x0C, &b"ab"[..], &b"kept"[..]));
+    woken.send(&[&[0x0D], &got[3..7], &[0]].concat()).gets(b"\x17");
+    nodes[0].ctl(&["clients", "kick", "dev"]).ok();
+    woken.gets(DISCONNECT).send(b"\x16dev").gets(DISCONNECT);
+    until("no session is left", || client(&nodes[0], "dev").is_null());
+}

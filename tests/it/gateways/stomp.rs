@@ -182,3 +182,32 @@ fn the_node_sends_heart_beats_and_ends_a_client_that_sends_none() {
     assert_eq!(Application::connected(&node, "heart-beat:0,100|").0.fill_buf().unwrap()[0], b'\n');
     assert_eq!(Application::connected(&node, "heart-beat:100,0|").frame(), "");
 }
+
+#[test]
+fn the_jobs_of_a_persistent_worker_survive_its_node_and_are_closed_to_other_users() {
+    let mut nodes = cluster_with(3, |node| enable(node, PLUGIN, ""));
+    let login = "client-id:worker|clean-session:false|login:guest|passcode:guest|";
+    let subscribe = "SUBSCRIBE|id:1|destination:$share/g/jobs|ack:client-individual";
+    let mut worker = Application::connected(&nodes[2], login);
+    worker.confirmed(subscribe);
+    let mut producer = nodes[0].client("producer");
+    for job in ["a", "b", "c"] {
+        producer.publish("jobs", job, 1);
+        worker.expect(&format!("||{job}@"));
+    }
+    Application::sending(&nodes[0], "CONNECT|client-id:worker|clean-session:true||@")
+        .ends_with("another owner");
+    nodes[2].kill();
+    nodes[0].sees(&[&nodes[0], &nodes[1]], &[&nodes[2]]);
+
+    let mut worker = Application::sending(&nodes[0], &format!("CONNECT|accept-version:1.2|{login}|@"));
+    worker.expect("|session-present:true|");
+    worker.send(&format!("{}||@", subscribe.replace("id:1", "id:new")));
+    for job in ["a", "b", "c"] {
+        let frame = worker.frame();
+        assert!(
+            frame.starts_with("MESSAGE|subscription:new|") && frame.ends_with(&format!("||{job}@")),
+            "{frame}"
+        );
+    }
+}

@@ -66,7 +66,7 @@ fn event_json(event: PastEvent, node: &str) -> ClientEventJson {
 /// Returns a sentence about the end of a connection.
 fn end(cause: Cause) -> String {
     let text = match cause {
-        Cause::Normal | Cause::Gateway(_, End::Normal) => "The client disconnected.",
+        Cause::Normal | Cause::Gateway(_, End::Normal | End::Unwanted) => "The client disconnected.",
         Cause::Lost | Cause::Gateway(_, End::Lost) => {
             "The connection was closed or lost, without a DISCONNECT of the client."
         }
@@ -100,7 +100,9 @@ fn refusal(reason: Reason) -> String {
         Reason::ServerBusy => "The node was short of memory, or had too many passwords to compare.",
         Reason::ServerUnavailable => "The node had not finished joining its cluster, or stopped.",
         Reason::UseAnotherServer => "An evacuation or a rebalance sent the client to another node.",
-        Reason::ClientIdNotValid => "The client id is empty, too long or not allowed.",
+        Reason::ClientIdNotValid => {
+            "The client id is empty, too long or not allowed, or its session has another owner."
+        }
         reason => return format!("The CONNECT was refused: {}.", reason.name()),
     };
     text.to_owned()

@@ -14,8 +14,10 @@ pub struct Grant {
     pub mountpoint: Option<String>,
     /// The ACL in the client's token. Without one, the ACL sources are asked.
     pub acl: Option<TokenAcl>,
-    /// A source has let the client in, and not `allow_anonymous`. This and the next field are only set while a hook wants them.
+    /// A source has let the client in, and not `allow_anonymous`. This and `certificate` are only set while a hook wants them.
     pub is_verified: bool,
+    /// A source has accepted a password that the client of a gateway has sent itself.
+    pub has_own_password: bool,
     /// Common name and subject of the client's certificate.
     pub certificate: Option<Box<[String; 2]>>,
     /// The client id for the ACL, bans, messages and events, in place of its own. Many sessions may act as the same one.

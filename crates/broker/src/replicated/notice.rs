@@ -44,6 +44,8 @@ pub(crate) enum Notice {
     /// All running nodes route by the batches up to this one.
     Routed(u64),
     Answer(Address, Answer),
+    /// The answer to the probe for an owner with this serial number: the facts of the session, or nothing.
+    Owner(u64, Box<[u8]>),
     Deliver(Address, Delivery),
     Backlog(Address, Backlog),
     /// Messages in flight have got later positions, all before this one.
@@ -190,6 +192,8 @@ pub(crate) enum Answer {
         /// The time of the CONNECT in that entry.
         rival_at: Option<Epoch>,
     },
+    /// The session has another owner, and is untouched.
+    Foreign,
     Attached(Box<Attached>),
 }
 

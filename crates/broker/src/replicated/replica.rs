@@ -240,6 +240,12 @@ impl Replica {
             own.for_each(|(_, requests)| *requests = withdraw(requests, &refused).into());
         }
         for (address, id, probe) in probes {
+            if probe == Probe::Owner {
+                let table = &self.sessions().table;
+                let facts = table.find(&id).map(|slot| table[slot].facts.clone()).unwrap_or_default();
+                self.group.machine_mut().tell(shard, Notice::Owner(address.serial, facts));
+                continue;
+            }
             if probe == Probe::Session {
                 self.cancel_will(&id);
             }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::item::{Mark, Stored};
 use super::unreleased::Fingerprint;
 use crate::delayed::Key;
+use crate::ownership::Restriction;
 
 /// The first byte of an [`Extension`]. No frame begins with it.
 const EXTENSION: u8 = 0xe0;
@@ -41,6 +42,8 @@ pub(crate) enum Probe {
     Session,
     /// A session with messages. Only its client is admitted while memory is short.
     Queue,
+    /// The owner of the session. The address has no slot.
+    Owner,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -363,6 +366,9 @@ pub(crate) struct Facts<'a> {
     /// The most messages of QoS 0 in the backlog, with rules 3. 0: no limit.
     #[serde(deserialize_with = "codec::or_default")]
     pub qos0_max: u32,
+    /// The sessions that the connection may take, with rules 3.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub restriction: Restriction,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -185,7 +185,7 @@ impl Session {
     }
 
     /// The facts of a new connection, if its window has to be wider to cover the QoS 2 messages that earlier ones may have sent.
-    /// Release 0.3 loses the last field with that, so all nodes do.
+    /// Release 0.3 loses the last fields with that, so all nodes do.
     pub fn widened(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
         self.handed_qos2(unix).next()?;
         let (facts, end) = (codec::take::<Facts<'_>>(&mut new)?, self.sent_qos2(unix));
@@ -193,7 +193,7 @@ impl Session {
         let window = u16::try_from(sent).unwrap_or(u16::MAX);
         (1..window).contains(&facts.window).then(|| {
             let mut bytes = Vec::new();
-            codec::put(&mut bytes, &Facts { window, qos0_max: 0, ..facts });
+            codec::put(&mut bytes, &Facts { window, qos0_max: 0, restriction: Default::default(), ..facts });
             bytes.into()
         })
     }

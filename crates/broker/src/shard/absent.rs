@@ -6,6 +6,7 @@ use super::Shard;
 use crate::client::Client;
 use crate::effects::Effects;
 use crate::holders::{Holder, HolderChange, Key, Move};
+use crate::ownership::Restriction;
 use crate::routes::Destination;
 
 /// Bytes that wait for a silent peer before they are reported.
@@ -50,6 +51,10 @@ impl Shard {
     }
 
     fn report_key(&self, client: &Client, key: Key, ends_older: bool, fx: &mut impl Effects) {
+        // The older session may have another owner, and then needs its messages.
+        if client.restriction(self.settings.session_owner) == Restriction::SameUserAndProtocol {
+            return;
+        }
         for destination in self.registry.left_behind(&client.id, client.stamp) {
             let node_key = fx.interest().node_key(destination);
             fx.holders_changed(HolderChange::Moved(Move { node_key, key, ends_older }));

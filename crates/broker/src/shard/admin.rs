@@ -155,15 +155,16 @@ impl Shard {
             Some(id) => self.clients.find(id).into_iter().collect(),
             None => self.clients.slots(),
         };
+        // The waiting client may have another user name or address than the one that had the session.
+        let is_banned = |waiting: &WaitingConn| {
+            let username = waiting.pending.username();
+            let ConnInfo { client_id, peer, zone, .. } = &waiting.pending.info;
+            zone.enable_ban && matches(&ClientIdentity { client_id, username, peer: *peer })
+        };
+        self.refuse_owner_checks(is_banned, Reason::Banned, fx);
         for slot in slots {
-            // The waiting client may have another user name or address than the one that had the session.
-            let is_banned = |waiting: &mut WaitingConn| {
-                let username = waiting.pending.username();
-                let ConnInfo { client_id, peer, zone, .. } = &waiting.pending.info;
-                zone.enable_ban && matches(&ClientIdentity { client_id, username, peer: *peer })
-            };
             let waiting = self.clients.get_mut(slot).and_then(Client::waiting_mut);
-            if let Some(waiting) = waiting.and_then(|waiting| waiting.take_if(is_banned)) {
+            if let Some(waiting) = waiting.and_then(|waiting| waiting.take_if(|it| is_banned(it))) {
                 self.refuse_waiting(waiting, Reason::Banned, fx);
             }
             let client = self.clients.get(slot);
@@ -231,6 +232,7 @@ impl Shard {
     /// a will or with messages of shared groups end now, while these can still be sent.
     pub fn drain(&mut self, now: Now, fx: &mut impl Effects) {
         self.is_stopping = true;
+        self.refuse_owner_checks(|_| true, Reason::ServerUnavailable, fx);
         let slots = self.clients.slots();
         for slot in &slots {
             self.stop_client(*slot, Cause::Stopping, now, fx);
@@ -268,6 +270,7 @@ impl Shard {
 
     /// Ends all connections and sessions, as the node joins or leaves a cluster.
     pub fn wipe(&mut self, now: Now, fx: &mut impl Effects) {
+        self.refuse_owner_checks(|_| true, Reason::ServerUnavailable, fx);
         self.held_wills.take_back_from(None);
         self.publish_held_wills(Now(u64::MAX), now, fx);
         for slot in self.clients.slots() {

@@ -47,6 +47,10 @@ impl Client {
             queue_bytes_max: 0,
             refuses_at: None,
             qos0_max: 0,
+            restriction: match &self.state {
+                State::Attaching(attaching) => attaching.restriction,
+                _ => Default::default(),
+            },
         };
         let mut rules =
             Rules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
@@ -81,8 +85,15 @@ impl Shard {
         client.will = pending.will(client.mount(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { Probe::Queue } else { Probe::Session };
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
-        client.state =
-            State::Attaching(Box::new(Attaching { waiting, serial: 0, since: now, window, probe }));
+        let restriction = client.restriction(self.settings.session_owner);
+        client.state = State::Attaching(Box::new(Attaching {
+            waiting,
+            serial: 0,
+            since: now,
+            window,
+            probe,
+            restriction,
+        }));
         if probe == Probe::Session && (self.outbox.wants(client) || self.outbox.is_released(&client.id)) {
             return self.attach(slot, now, fx);
         }
@@ -170,6 +181,9 @@ impl Shard {
         if let (Answer::NoSession, Some(Attaching { probe: Probe::Queue, .. })) = (&answer, &attaching) {
             return self.give_up_attaching(slot, Reason::ServerBusy, fx);
         }
+        if let (Answer::Foreign, Some(_)) = (&answer, &attaching) {
+            return self.give_up_attaching(slot, super::ownership::REFUSAL, fx);
+        }
         let waiting = attaching
             .as_mut()
             .and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain { .. })));
@@ -186,7 +200,7 @@ impl Shard {
         fx.resume(pending.conn);
         let is_present = match answer {
             Answer::Attached(attached) => self.open_attached(slot, serial, &pending, *attached, now, fx),
-            Answer::NoSession | Answer::AskAgain { .. } => {
+            Answer::NoSession | Answer::AskAgain { .. } | Answer::Foreign => {
                 self.open(slot, &pending, None, now, fx);
                 false
             }

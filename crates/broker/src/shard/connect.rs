@@ -35,7 +35,14 @@ impl Shard {
         if let Some(id) = info.grant.as_ref().and_then(|grant| grant.acts_as.clone()) {
             self.acting_ids.insert(id);
         }
+        let checks_owner = self.checks_owner(&info, connect.clean_start);
         let pending = PendingConn::new(conn, connect, info);
+        if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
+    }
+
+    /// Gives a connection the session of its client id, wherever that is, or a new one.
+    #[inline]
+    pub(super) fn take_client_id(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         match self.clients.find(&pending.info.client_id) {
             Some(slot) => self.connect_known(slot, pending, now, fx),
             None => {

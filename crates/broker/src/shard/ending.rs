@@ -261,7 +261,10 @@ impl Shard {
         let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
         let may_publish_will = self.may_publish_will(slot, now, fx);
         let mut client = self.remove_client(slot, fx);
-        if self.registry.end_older_later(&client.id, client.stamp) {
+        if self
+            .registry
+            .end_older_later(&client.id, client.stamp, || client.claimant(self.settings.session_owner))
+        {
             self.report_ended(&client, fx);
         }
         self.stats.session_terminated += 1;

@@ -42,7 +42,8 @@ impl Shard {
             Control::Moved(peer) => self.set_peer(slot, peer, now, fx),
             Control::Dropped { topic, qos, loss } => self.dropped_by_gateway(slot, topic, qos, loss, fx),
             Control::End(end) => {
-                self.prepare_disconnect(slot, end != End::Normal, None, fx);
+                let keeps_will = !matches!(end, End::Normal | End::Unwanted);
+                self.prepare_disconnect(slot, keeps_will, (end == End::Unwanted).then_some(0), fx);
                 self.end_connection(slot, Cause::Gateway(gateway.kind, end), now, fx);
             }
         }

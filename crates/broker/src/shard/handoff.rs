@@ -34,6 +34,8 @@ use crate::effects::{Effects, Extent, Wait};
 use crate::event::{Cause, SessionChange};
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
+use crate::owner_checks::Source;
+use crate::ownership::Admission;
 use crate::pending::Pending;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::registry::{Absence, pushed_claim};
@@ -94,6 +96,8 @@ impl Shard {
             offered: None,
         };
         let mut client = Client::new(id, &pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
+        // The session needs an owner even if this connection ends before it has come.
+        client.names = pending.names().map(Box::new);
         if let State::Fetching(fetching) = &mut client.state {
             fetching.waiting = Some(WaitingConn { pending, since: stamp });
             fetching.ask(&client.id, fx);
@@ -158,6 +162,17 @@ impl Shard {
         match (message, slot) {
             (HandoffMessage::Ask { discard, stamp }, _) => {
                 self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
+            }
+            (HandoffMessage::AskAs { discard, stamp, claimant }, _) => {
+                let request = SessionRequest { from, request, discard, stamp };
+                self.session_requested_by(client, request, claimant, now, fx);
+            }
+            (HandoffMessage::Admission(admission), _) => {
+                self.owner_checked((client, request), Source::Peer(from), admission, now, fx);
+            }
+            // An earlier release does not tell the owner.
+            (HandoffMessage::Give(None), _) if self.owner_checks.has(request) => {
+                self.owner_checked((client, request), Source::Peer(from), Admission::Admit, now, fx);
             }
             (HandoffMessage::AskFor { key, discard, stamp }, _) => {
                 // A node that has gone meanwhile needs no answer.

@@ -43,16 +43,17 @@ impl Shard {
         }
         let older = self.registry.older(&client.id, stamp);
         let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
+        let claimant = &client.claimant(self.settings.session_owner);
         if client.info.discards_older {
             for destination in older {
-                let message = HandoffMessage::Ask { discard: true, stamp };
+                let message = HandoffMessage::AskAs { discard: true, stamp, claimant };
                 fx.send_handoff(destination, &client.id, &message.encode(&client.id, self.rng.next()));
             }
             return;
         }
         let Some(from) = older.next() else { return };
         let request = self.rng.next();
-        let message = HandoffMessage::Ask { discard: false, stamp };
+        let message = HandoffMessage::AskAs { discard: false, stamp, claimant };
         fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
         let arriving = Arriving::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
         client.arriving = Some(Box::new(arriving));

@@ -58,6 +58,7 @@ impl Shard {
     pub fn peer_interrupted(&mut self, peer: Destination, fx: &mut impl Effects) {
         self.pushes.give_up_on(peer);
         self.held_wills.take_back_from(Some(peer));
+        self.resend_owner_checks(peer, fx);
         for (_, client) in self.clients.iter() {
             if let State::Fetching(fetching) = &client.state
                 && fetching.from == peer
@@ -65,8 +66,11 @@ impl Shard {
                 fetching.ask(&client.id, fx);
             }
             let Some(arriving) = client.arriving.as_ref().filter(|a| a.from == peer) else { continue };
+            let claimant = &client.claimant(self.settings.session_owner);
             let message = match arriving.step {
-                ArrivingStep::Asked => HandoffMessage::Ask { discard: false, stamp: client.stamp },
+                ArrivingStep::Asked => {
+                    HandoffMessage::AskAs { discard: false, stamp: client.stamp, claimant }
+                }
                 ArrivingStep::TakenIn => continue,
                 ArrivingStep::Settled => HandoffMessage::Settled,
             };
@@ -105,14 +109,15 @@ impl Shard {
                 self.finish_arrival(slot, Vec::new(), now, fx);
             }
         }
+        self.repeat_owner_checks(peer, now, fx);
     }
 
     /// A peer can be reached again: its claims count. Sessions here give way to newer ones there.
     pub fn peer_unmasked(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
         for (client, stamp) in self.registry.unmask(peer, fx.stamp()) {
-            if let Some(ended) = self.registry.take_ended_since(&client, stamp) {
+            if let Some((ended, claimant)) = self.registry.take_ended_since(&client, stamp) {
                 // The client's last session has ended here: the older one has to end too.
-                let message = HandoffMessage::Ask { discard: true, stamp: ended };
+                let message = HandoffMessage::AskAs { discard: true, stamp: ended, claimant: &claimant };
                 fx.send_handoff(peer, &client, &message.encode(&client, self.rng.next()));
             }
             self.reconcile_wills(peer, &client, stamp, fx);

@@ -76,6 +76,7 @@ impl Shard {
                     self.outbox.unopened.insert(serial, Unopened { slot, attached, items: Vec::new() });
                 }
                 Notice::Answer(to, answer) => self.log_answered(to.slot, to.serial, answer, now, fx),
+                Notice::Owner(serial, facts) => self.owner_in_replica(serial, &facts, now, fx),
                 Notice::Inherits(to) => self.allow_inherited(to.slot),
                 Notice::Deliver(to, item) => self.deliver_logged(to.slot, to.serial, item, fx),
                 Notice::Displaced(to, cause) => {

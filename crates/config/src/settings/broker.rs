@@ -19,6 +19,10 @@ settings! {
         /// Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this
         /// node only.
         enable_session_registry: bool = flag, ["broker.enable_session_registry": Flag = "on" @ Restart];
+        /// Clients that may resume or end an existing session: `any` client with its id, or only those with the same `username`. Other
+        /// clients are refused.
+        session_owner: SessionOwner = choice([SessionOwner::Any, SessionOwner::Username]),
+            ["mqtt.session_owner": OneOf["any", "username"] = "any" @ NewConnections];
         /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
         /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
         session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3" @ Restart];
@@ -56,6 +60,15 @@ impl Default for Broker {
     fn default() -> Self {
         Self::read(&Reader::of(Values::shipped()))
     }
+}
+
+/// Clients that may resume or end an existing session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SessionOwner {
+    /// Any client with its client id.
+    Any,
+    /// Only a client with the user name of its latest connection.
+    Username,
 }
 
 /// Choice of the member of a shared group that gets a message.

@@ -515,6 +515,14 @@ export const descriptions = {
     "MQTT-SN 网关重发未确认消息前等待的时间。MQTT 客户端只在重连后才会再次收到。",
   "Address for MQTT-SN: a UDP port, or an address with a port.": "MQTT-SN 的地址：UDP 端口，或地址加端口。",
   "Address for STOMP: a TCP port, or an address with a port.": "STOMP 的地址：TCP 端口，或地址加端口。",
+  "Clients that may resume or end an existing session: `any` client with its id, or only those with the same `username`. Other clients are refused.":
+    "可以恢复或结束现有会话的客户端：`any` 为任何使用该 ID 的客户端，`username` 仅限用户名相同的客户端。其他客户端会被拒绝。",
+  "Limits the bytes for addresses that have not shown that they receive them. Switch it off only in a network without forged addresses, for devices that answer neither REGISTER nor QoS 1.":
+    "限制发往尚未证明能够接收的地址的字节数。仅在没有伪造地址的网络中，为既不应答 REGISTER 也不应答 QoS 1 的设备关闭。",
+  "Address for STOMP over WebSocket: a TCP port, or an address with a port. Without this line there is no such listener.":
+    "STOMP over WebSocket 的地址：TCP 端口，或带端口的地址。没有此行则没有该监听器。",
+  "Speaks TLS on this address, with the certificates and TLS settings of `stomp.listener`.": "在此地址上使用 TLS，证书和 TLS 设置取自 `stomp.listener`。",
+  "Origins of the web pages that may connect, separated by commas. Without this line all may.": "允许连接的网页来源，以逗号分隔。没有此行则全部允许。",
   "Speaks TLS on this address.": "在此地址上使用 TLS。",
   "Address of a listener for plain UDP, such as `0.0.0.0:5683`. Without a line there is none.":
     "明文 UDP 监听器的地址，如 `0.0.0.0:5683`。未设置时没有此监听器。",

@@ -1,7 +1,7 @@
 //! Logins and requests as packets of MQTT 5.0, and packets as events.
 
 use config::Zone;
-use mqtt::gateway::Control;
+use mqtt::gateway::{Control, MOUNTPOINT};
 use mqtt::packet::{Ack, Connect, Subscribe, SubscribeFilter, Unsubscribe};
 use mqtt::{Packet, Properties, Property, QoS, Reason, Version};
 use protocols::session::{Event, Login, Request};
@@ -83,6 +83,10 @@ pub fn event(packet: Packet<'_>) -> Event<'_> {
             assigned_id: connack
                 .properties
                 .find(|p| if let Property::AssignedClientId(id) = p { Some(id) } else { None }),
+            mountpoint: connack
+                .properties
+                .find(|p| if let Property::User((MOUNTPOINT, text)) = p { Some(text) } else { None })
+                .unwrap_or_default(),
         },
         Packet::Publish(publish) => Event::Message(publish),
         Packet::Ack(Ack { kind, packet_id, reason, .. }) => Event::Ack { kind, packet_id, reason },

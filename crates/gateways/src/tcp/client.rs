@@ -154,7 +154,9 @@ impl Client {
     pub fn advance(&mut self, session: SessionId, pipes: &mut Pipes, now: Now) -> bool {
         if let (Phase::Open, Some(stream)) = (self.phase, &mut self.stream) {
             self.machine.advance(now, &mut TcpEffects { pipes, origin: &self.origin, stream });
-            if self.machine.is_closed() {
+            if self.machine.is_open() {
+                stream.logged_in();
+            } else if self.machine.is_closed() {
                 self.phase = Phase::Flushing(now.plus(FLUSH_MS));
             }
         }
@@ -175,8 +177,10 @@ impl Client {
 
     fn write(&mut self, now: Now) {
         let Some(stream) = &mut self.stream else { return };
+        // Clients in browsers expect one frame in each WebSocket message.
+        let is_web = matches!(stream, Stream::Web(_));
         while self.is_writable
-            && let output @ [_, ..] = self.machine.output()
+            && let output @ [_, ..] = if is_web { self.machine.first_frame() } else { self.machine.output() }
         {
             match stream.write(&[IoSlice::new(output)]) {
                 Ok(count @ 1..) => self.machine.written(count, now),

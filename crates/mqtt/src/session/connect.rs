@@ -19,6 +19,8 @@ pub struct Welcome<'a> {
     pub expiry: u32,
     /// The last message to a client that has authenticated by AUTH packets.
     pub proof: Option<&'a [u8]>,
+    /// The mount point of a gateway's client.
+    pub mountpoint: Option<&'a str>,
 }
 
 impl Session {
@@ -31,7 +33,7 @@ impl Session {
         welcome: Welcome<'_>,
         out: &mut OutputBuffer,
     ) {
-        let Welcome { session_present, assigned_id, expiry, proof } = welcome;
+        let Welcome { session_present, assigned_id, expiry, proof, mountpoint } = welcome;
         self.rules.is_resumed = session_present;
         let mut list = Vec::new();
         if self.version().is_v5() {
@@ -47,6 +49,9 @@ impl Session {
             }
             if let Some(id) = assigned_id {
                 add(Property::AssignedClientId(id));
+            }
+            if let Some(text) = mountpoint {
+                add(Property::User((crate::gateway::MOUNTPOINT, text)));
             }
             if !zone.retain_available {
                 add(Property::RetainAvailable(0));

@@ -32,6 +32,7 @@ pub struct Decoder {
 pub struct Allowed {
     pub message_bytes_max: usize,
     pub compression: bool,
+    pub text: bool,
 }
 
 /// The bytes of a buffer that are decoded, and the MQTT data at its start that they have become.
@@ -149,8 +150,11 @@ impl Decoder {
                 Message { content: if rsv1 { Content::Compressed } else { Content::Plain }, bytes: 0 }
             }
             (OpCode::Data(Data::Continue), Some(message)) => message,
+            (OpCode::Data(Data::Text), None) if allowed.text => Message { content: Content::Plain, bytes: 0 },
             // [MQTT-6.0.0-1]
-            (OpCode::Data(Data::Text), _) => return Err(invalid("a WebSocket message is not binary")),
+            (OpCode::Data(Data::Text), _) if !allowed.text => {
+                return Err(invalid("a WebSocket message is not binary"));
+            }
             (OpCode::Data(_), _) => {
                 return Err(invalid("the fragments of a WebSocket message are out of order"));
             }

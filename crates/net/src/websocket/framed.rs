@@ -7,6 +7,7 @@ use tungstenite::protocol::frame::coding::{CloseCode, Control};
 use super::decoder::{Allowed, Complete, Decoder, Progress};
 use super::deflate::Compression;
 use super::writer::Writer;
+use super::{Content, WebRules};
 use crate::stream::EMPTY_RECORDS_MAX;
 use crate::wire::{Wire, invalid};
 
@@ -35,15 +36,15 @@ pub struct Framed {
 
 impl Framed {
     /// `kept` has the bytes that came together with the upgrade request.
-    pub fn new(kept: Vec<u8>, message_bytes_max: usize, compression: Option<config::Deflate>) -> Framed {
+    pub fn new(kept: Vec<u8>, rules: &WebRules, compression: Option<config::Deflate>) -> Framed {
         Framed {
             decoder: Decoder::default(),
-            writer: Writer::default(),
+            writer: Writer::new(rules.content),
             compression: compression.map(|agreed| Box::new(Compression::new(&agreed))),
             kept,
             kept_used: 0,
             end: None,
-            message_bytes_max,
+            message_bytes_max: rules.message_bytes_max,
             is_logged_in: false,
             is_drained: false,
         }
@@ -62,6 +63,7 @@ impl Framed {
         Allowed {
             message_bytes_max: self.message_bytes_max.min(most),
             compression: self.compression.is_some(),
+            text: self.writer.content == Content::Stomp,
         }
     }
 

@@ -7,7 +7,7 @@ use config::Deflate;
 use httparse::{Header, Status};
 use tungstenite::handshake::derive_accept_key;
 
-use super::{Forwarded, Origins, WebRules, deflate};
+use super::{Content, Forwarded, Origins, WebRules, deflate};
 
 /// Maximum length of a request's headers, and their maximum number.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -63,15 +63,19 @@ pub(super) fn answer(bytes: &[u8], rules: &WebRules) -> Answer {
             Answer::Upgrade { request: length, response, forwarded, compression }
         }
         Err(refusal) => {
-            let response = refusal.response(request.method == Some("HEAD"));
+            let response = refusal.response(rules.content, request.method == Some("HEAD"));
             Answer::Refusal { status: refusal.0, response }
         }
     }
 }
 
 impl Refusal {
-    fn response(&self, is_head: bool) -> Vec<u8> {
-        let Refusal(status, header, why) = self;
+    fn response(&self, content: Content, is_head: bool) -> Vec<u8> {
+        let Refusal(status, header, why) = *self;
+        let why = &match content {
+            Content::Mqtt => why.to_owned(),
+            Content::Stomp => why.replace("MQTT", "STOMP").replace("mqtt", "v12.stomp"),
+        };
         let words = match status {
             400 => "Bad Request",
             403 => "Forbidden",
@@ -227,6 +231,7 @@ pub(super) mod tests {
             address_header: "X-Forwarded-For".into(),
             port_header: "X-Forwarded-Port".into(),
             compression: None,
+            content: Content::Mqtt,
         }
     }
 

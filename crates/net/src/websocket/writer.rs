@@ -6,6 +6,7 @@ use std::io::{self, IoSlice, Write};
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 
+use super::Content;
 use super::deflate::Deflater;
 use crate::pieces;
 use crate::wire::{Wire, write_some};
@@ -23,8 +24,8 @@ thread_local! {
 }
 
 /// The sending side of a WebSocket.
-#[derive(Default)]
 pub struct Writer {
+    pub content: Content,
     /// Bytes that the wire has not taken: the rest of one message, and control frames behind it.
     unsent: Vec<u8>,
     /// No frame may follow a close frame (RFC 6455 §5.5.1).
@@ -32,7 +33,11 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Writes the start of `pieces` as one binary message, and returns its length.
+    pub fn new(content: Content) -> Writer {
+        Writer { content, unsent: Vec::new(), is_closed: false }
+    }
+
+    /// Writes the start of `pieces` as one message, and returns its length.
     pub fn write(
         &mut self,
         wire: &mut Wire,
@@ -45,6 +50,9 @@ impl Writer {
         if !self.push(wire)? {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        if self.content == Content::Stomp {
+            return self.write_whole(wire, pieces);
+        }
         let length = pieces::length(pieces).min(MESSAGE_BYTES_MAX);
         let compressed = match deflater {
             Some(deflater) => deflater.compress(pieces::joined(pieces, 0..length, &mut Vec::new()))?,
@@ -56,6 +64,16 @@ impl Writer {
             Some(payload) => self.write_frame(wire, &header, &[IoSlice::new(&payload)], payload.len())?,
             None => self.write_frame(wire, &header, pieces, length)?,
         }
+        Ok(length)
+    }
+
+    /// Browsers give a text message to their script as a string, and simple clients understand nothing else.
+    #[inline(never)]
+    fn write_whole(&mut self, wire: &mut Wire, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        let is_text = pieces.iter().all(|piece| str::from_utf8(piece).is_ok());
+        let opcode = OpCode::Data(if is_text { Data::Text } else { Data::Binary });
+        let length = pieces::length(pieces);
+        self.write_frame(wire, &FrameHeader { opcode, ..FrameHeader::default() }, pieces, length)?;
         Ok(length)
     }
 

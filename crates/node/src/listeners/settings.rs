@@ -10,7 +10,7 @@ use net::tls::TlsError;
 use net::tls::client_auth::{ClientAuth, RevocationLists};
 use net::tls::identity::Identity;
 use net::tls::listener::{ListenerTls, OcspStapling, ServerTls};
-use net::websocket::{Origins, WebRules};
+use net::websocket::{Content, Origins, WebRules};
 use parking_lot::Mutex;
 
 use crate::listener::Listener;
@@ -38,6 +38,7 @@ pub(super) fn listener(
             address_header: header(&web.proxy_address_header, from),
             port_header: header(&web.proxy_port_header, from),
             compression: web.compression,
+            content: if from.gateway.is_some() { Content::Stomp } else { Content::Mqtt },
         })
     });
     Listener {

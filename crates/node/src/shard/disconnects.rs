@@ -85,8 +85,16 @@ pub(super) fn client_ended(client: &ClientIdentity<'_>, cause: Cause, packet: Op
 
 /// Logs a client whose CONNECT is valid and was refused.
 pub(super) fn client_refused(client: &ClientIdentity<'_>, reason: Reason) {
+    let is_for_id = reason == Reason::ClientIdNotValid;
     let (clientid, peer, reason) = (client.client_id, client.peer, reason.name());
-    tracing::info!(clientid, %peer, reason, "a client was refused");
+    if is_for_id {
+        tracing::warn!(
+            clientid, username = client.username, %peer, reason,
+            "a client was refused: its client id is not valid, or has a session of another user or protocol"
+        );
+    } else {
+        tracing::info!(clientid, %peer, reason, "a client was refused");
+    }
 }
 
 /// Logs a connection whose first bytes are no valid CONNECT.

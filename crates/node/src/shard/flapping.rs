@@ -64,6 +64,13 @@ impl Flapping {
         }
         too_often
     }
+
+    /// Takes a connection out of the count of a client, or puts it back.
+    pub fn adjust(&mut self, client: &str, connects: i32) {
+        if let Some(count) = self.counts.get_mut(&self.hasher.hash_one(client)) {
+            count.connects = count.connects.saturating_add_signed(connects);
+        }
+    }
 }
 
 #[cfg(test)]

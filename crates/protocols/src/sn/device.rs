@@ -10,7 +10,9 @@ use super::io::{GATEWAY_BYTES_MAX, Io};
 use super::outgoing::{self, Outgoing, Pace};
 use super::packet::{Flags, Packet, client_text, code};
 use super::repeats::Repeats;
+use super::sleep;
 use super::topics::Topics;
+use super::trust::Trust;
 use super::will::WillParts;
 use crate::datagram::Peer;
 use crate::session::{End, Event, Loss, Request, SessionId};
@@ -28,6 +30,9 @@ pub struct Device {
     pub state: State,
     /// Its memory, as the gateway has counted it.
     pub counted_bytes: u32,
+    pub trust: Trust,
+    /// Its login stands for a PINGREQ, and so gets no CONNACK.
+    pub is_waking: bool,
     flags: Flags,
     keep_alive: u16,
     heard_at: Now,
@@ -89,6 +94,8 @@ impl Device {
             client_id: handshake.client_id,
             state: State::LoggingIn { displaced },
             counted_bytes: 0,
+            trust: Trust::NEW,
+            is_waking: handshake.is_wake_up,
             flags: handshake.flags,
             keep_alive: handshake.keep_alive,
             heard_at: now,
@@ -135,6 +142,14 @@ impl Device {
         self.hurry();
     }
 
+    /// Sends the datagrams that have waited for the disk. A sleep begins only with its answer.
+    pub fn release(&mut self, held: &[Vec<u8>], io: &mut Io<'_>) {
+        held.iter().filter_map(|datagram| Packet::decode(datagram)).for_each(|packet| io.send(packet));
+        if let State::Asleep { .. } = self.state {
+            self.heard_at = io.now;
+        }
+    }
+
     /// Sends an unanswered packet again without waiting for its timer.
     pub fn hurry(&mut self) {
         if let Some(outgoing) = &mut self.outgoing {
@@ -143,6 +158,7 @@ impl Device {
     }
 
     pub fn receive(&mut self, packet: Packet<'_>, datagram: &[u8], io: &mut Io<'_>) -> Result<(), End> {
+        io.trust.note_datagram(datagram.len());
         if self.state == State::Accepted {
             self.state = State::Active;
         }
@@ -197,6 +213,9 @@ impl Device {
             }
             (Packet::Pingreq { .. }, _) => io.send(Packet::Pingresp),
             (Packet::Disconnect { sleep_seconds }, _) => {
+                if let Some(seconds @ 1..) = sleep_seconds {
+                    self.topics.note_sleep(seconds, self.will.as_deref(), io);
+                }
                 io.send(Packet::DISCONNECT);
                 (self.state, self.heard_at) =
                     (State::Asleep { seconds: sleep_seconds.ok_or(End::Normal)? }, io.now);
@@ -232,11 +251,17 @@ impl Device {
         }
         io.request(Request::SetWill(will.whole()));
         self.will = will.boxed();
+        if let Some(sleep) = self.topics.sleep() {
+            self.topics.note_sleep(sleep.seconds, self.will.as_deref(), io);
+        }
         code::ACCEPTED
     }
 
     pub fn handle(&mut self, event: Event<'_>, io: &mut Io<'_>) -> Result<(), End> {
         match event {
+            Event::Connected { session_present, .. } if self.is_waking => {
+                return self.wake(session_present, io);
+            }
             Event::Connected { session_present, .. } => return self.begin(session_present, io),
             // The node may subscribe for each of its clients.
             Event::Message(_) if self.reach == Reach::Connectionless => {}
@@ -327,6 +352,19 @@ impl Device {
         Ok(())
     }
 
+    /// Goes on with a sleep that has begun at another node, or before a restart.
+    fn wake(&mut self, session_present: bool, io: &mut Io<'_>) -> Result<(), End> {
+        if session_present {
+            self.topics = Topics::load(&self.client_id, true, io);
+        }
+        let Some(sleep) = self.topics.sleep().filter(|_| io.may_grow(0)) else {
+            io.send(Packet::DISCONNECT);
+            return Err(if session_present { End::Normal } else { End::Unwanted });
+        };
+        (self.state, self.heard_at) = (State::Awake { seconds: sleep.seconds }, io.now);
+        Ok(())
+    }
+
     /// Does all that has become possible or due. Returns the time for the next call.
     pub fn advance(&mut self, io: &mut Io<'_>) -> Result<Option<Now>, End> {
         while self
@@ -373,8 +411,9 @@ impl Device {
     fn deadline(&self, io: &Io<'_>) -> Option<(Now, End)> {
         let (ms, end) = match self.state {
             State::LoggingIn { .. } => return None,
-            State::Asleep { seconds } => (u64::from(seconds) * 1_000, End::Overslept),
-            State::Awake { seconds } => ((u64::from(seconds) * 1_000).max(2 * io.retry_ms()), End::Overslept),
+            State::Asleep { .. } if io.is_saving() => return None,
+            State::Asleep { seconds } => (sleep::limit_ms(seconds), End::Overslept),
+            State::Awake { seconds } => (sleep::limit_ms(seconds).max(2 * io.retry_ms()), End::Overslept),
             _ if self.reach == Reach::Connectionless && self.backlog.is_none() => {
                 (io.shared.settings.idle_timeout.as_millis() as u64, End::Normal)
             }

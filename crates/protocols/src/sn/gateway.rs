@@ -125,6 +125,15 @@ impl Gateway {
         }
     }
 
+    /// Begins the login of a sleeper whose persistent session may be anywhere in the cluster. Returns false if there is none.
+    fn wake_unknown(&mut self, from: &Peer, client_id: &str, now: Now, fx: &mut dyn Effects) -> bool {
+        Topics::stored_sleep(client_id, &self.shared).is_some_and(|sleep| {
+            let (client_id, will) = (client_id.into(), Some(sleep.will));
+            let new = Handshake { client_id, will, is_wake_up: true, ..Handshake::default() };
+            self.open(from, Reach::Attached, new, now, fx).is_ok()
+        })
+    }
+
     fn open(
         &mut self,
         from: &Peer,
@@ -211,7 +220,7 @@ impl Gateway {
         let Some(device) = self.remove(session).filter(|device| device.reach == Reach::Attached) else {
             return;
         };
-        let packet = if device.is_logging_in() { REFUSAL } else { Packet::DISCONNECT };
+        let packet = if device.is_logging_in() && !device.is_waking { REFUSAL } else { Packet::DISCONNECT };
         fx.send(&device.peer, packet.encode(&mut self.shared.buffer));
         if let Some(old) = displaced {
             self.devices.attach(old, &device.peer);
@@ -241,12 +250,12 @@ impl Gateway {
         input: impl FnOnce(&mut Device, &mut Io<'_>) -> Result<(), End>,
     ) {
         let Some(device) = self.devices.device(session) else { return };
-        let (state, bytes) = (device.state, device.counted_bytes as usize);
+        let (state, bytes, trust) = (device.state, device.counted_bytes as usize, device.trust);
         let peer = (device.reach == Reach::Attached).then_some(device.peer);
-        let io = &mut Io { session, peer, bytes, now, shared: &mut self.shared, fx };
+        let io = &mut Io { session, peer, bytes, trust, now, shared: &mut self.shared, fx };
         let outcome =
             input(device, io).and_then(|()| device.advance(io)).inspect_err(|end| device.close(*end, io));
-        device.counted_bytes = device.bytes() as u32;
+        (device.counted_bytes, device.trust) = (device.bytes() as u32, io.trust);
         *account(&mut self.shared, state) -= bytes;
         *account(&mut self.shared, device.state) += device.counted_bytes as usize;
         match outcome {
@@ -275,14 +284,16 @@ impl Machine for Gateway {
         let Some(packet) = Packet::decode(datagram) else {
             return tracing::debug!(peer = %from.address(), bytes = datagram.len(), "a datagram is not MQTT-SN");
         };
-        if let Packet::Pingreq { client_id } = packet
-            && let Some((session, _)) = self
-                .devices
-                .named(client_text(client_id).as_bytes())
-                .filter(|(_, device)| device.peer.may_move_to(from))
+        if let Packet::Pingreq { client_id: client_id @ [_, ..] } = packet
             && !self.devices.at(from).is_some_and(|(_, device)| device.is_logging_in())
         {
-            self.follow(session, from, fx);
+            let client_id = client_text(client_id);
+            let known = self.devices.named(client_id.as_bytes()).filter(|(_, it)| it.peer.may_move_to(from));
+            match known.map(|(session, _)| session) {
+                Some(session) => self.follow(session, from, fx),
+                None if self.wake_unknown(from, &client_id, now, fx) => return,
+                None => {}
+            }
         }
         let session = match packet {
             Packet::SearchGw { .. } => {
@@ -293,7 +304,12 @@ impl Machine for Gateway {
             }
             Packet::Connect { flags, keep_alive, client_id, .. } => {
                 let client_id = client_text(client_id).into();
-                return self.connect(from, Handshake { client_id, flags, keep_alive, will: None }, now, fx);
+                return self.connect(
+                    from,
+                    Handshake { client_id, flags, keep_alive, ..Handshake::default() },
+                    now,
+                    fx,
+                );
             }
             Packet::WillTopic { .. } | Packet::WillMsg { .. } => {
                 return self.receive_will(from, packet, now, fx);
@@ -307,10 +323,9 @@ impl Machine for Gateway {
             (Some(session), _) => {
                 self.try_visit(session, now, fx, |device, io| device.receive(packet, datagram, io))
             }
-            (None, Packet::Pingreq { .. }) => self.answer(Packet::Pingresp, fx),
-            (None, _) if packet.needs_connection() || matches!(packet, Packet::Pubrel { .. }) => {
-                self.answer(Packet::DISCONNECT, fx)
-            }
+            // A PINGRESP would keep a forgotten device deaf (§5.4.21).
+            (None, Packet::Pingreq { .. } | Packet::Pubrel { .. }) => self.answer(Packet::DISCONNECT, fx),
+            (None, _) if packet.needs_connection() => self.answer(Packet::DISCONNECT, fx),
             (None, _) => {}
         }
     }
@@ -339,9 +354,7 @@ impl Machine for Gateway {
         }
         self.handshakes.expire(now);
         while let Some((session, held)) = self.shared.storage.next_saved(now) {
-            self.visit(session, now, fx, |_, io| {
-                held.iter().filter_map(|datagram| Packet::decode(datagram)).for_each(|packet| io.send(packet))
-            });
+            self.visit(session, now, fx, |device, io| device.release(&held, io));
         }
         for _ in 0..TIMERS_PER_CALL {
             let Some(key) = self.timers.pop(now) else { break };

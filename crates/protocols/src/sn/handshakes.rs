@@ -22,6 +22,8 @@ pub struct Handshake {
     pub flags: Flags,
     pub keep_alive: u16,
     pub will: Option<WillParts>,
+    /// It stands for the PINGREQ of a sleeper that this gateway does not know.
+    pub is_wake_up: bool,
 }
 
 impl Handshake {

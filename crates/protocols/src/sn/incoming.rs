@@ -52,7 +52,9 @@ impl Incoming {
             Packet::Publish { flags, topic_id, id, payload } => {
                 if let Err(code) = self.publish(flags, topic_id, id, payload, topics, io) {
                     tracing::debug!(peer = ?io.peer, topic_id, code, "an MQTT-SN PUBLISH was refused");
-                    if flags.qos() > QoS::AtMostOnce {
+                    // A device has no other way to learn that its topic ids have ended (§6.6).
+                    let has_lost_id = code == code::INVALID_TOPIC_ID && !flags.has(Flags::QOS_MINUS_1);
+                    if flags.qos() > QoS::AtMostOnce || has_lost_id {
                         io.send(Packet::Puback { topic_id, id, code });
                     }
                 }

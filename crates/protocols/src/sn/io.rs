@@ -7,6 +7,8 @@ use mqtt::Now;
 
 use super::packet::Packet;
 use super::storage::Storage;
+use super::trust::Trust;
+use crate::allowance::Allowance;
 use crate::datagram::{Effects, Peer};
 use crate::seed::{Map, Seed};
 use crate::session::{Request, SessionId};
@@ -26,6 +28,10 @@ pub struct Shared {
     pub bytes: usize,
     pub stranger_bytes: usize,
     pub buffer: Vec<u8>,
+    /// For addresses without a proof: the bytes that they may get, and their wrong answers.
+    pub allowance: Allowance,
+    pub guesses: Allowance,
+    pub random_ids: u64,
 }
 
 impl Shared {
@@ -40,6 +46,9 @@ impl Shared {
             bytes: 0,
             stranger_bytes: 0,
             buffer: Vec::new(),
+            allowance: Allowance::new(seed),
+            guesses: Allowance::new(seed),
+            random_ids: 0,
         }
     }
 }
@@ -51,6 +60,8 @@ pub struct Io<'a> {
     pub peer: Option<Peer>,
     /// The memory of the device, as `shared` has counted it.
     pub bytes: usize,
+    /// The gateway stores it with the device after the input.
+    pub trust: Trust,
     pub now: Now,
     pub shared: &'a mut Shared,
     pub fx: &'a mut dyn Effects,

@@ -10,8 +10,10 @@ mod io;
 mod outgoing;
 pub mod packet;
 mod repeats;
+mod sleep;
 mod storage;
 mod topics;
+mod trust;
 mod will;
 
 pub use gateway::Gateway;

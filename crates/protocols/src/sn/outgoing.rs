@@ -24,6 +24,13 @@ const BATCH_PAUSE_MS: u64 = 5;
 /// The longest wait of messages for the confirmation of a device's own PUBLISH, which back-pressure may delay without end.
 const HOLD_MS: u64 = 500;
 const HOLD_MESSAGES: usize = 8;
+/// The pause of a device without allowance, and the time between its challenges.
+const UNPAID_PAUSE_MS: u64 = 500;
+const CHALLENGE_PAUSE_MS: u64 = 5_000;
+/// The longest topic or payload of a challenge.
+const CHALLENGE_BYTES_MAX: usize = 128;
+/// The topic of a challenge for a device that knows no other.
+const CHALLENGE_TOPIC: (u16, &[u8]) = (0xFFFE, b"$SN/address");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
@@ -41,6 +48,15 @@ pub struct Outgoing {
     /// All messages wait for its end.
     registration: Option<Registration>,
     paused_until: Option<Now>,
+    /// Set once the allowance has held the device up.
+    challenge: Option<Challenge>,
+}
+
+/// The REGISTER whose answer proves the address of the device.
+#[derive(Clone, Copy)]
+struct Challenge {
+    id: u16,
+    due: Now,
 }
 
 #[derive(Default)]
@@ -50,6 +66,8 @@ struct Delivery {
     flags: Flags,
     topic_id: u16,
     id: u16,
+    /// The id of the broker, if `id` is a random one.
+    original_id: Option<u16>,
     step: Step,
     rejections: u8,
     expires_at: Option<Now>,
@@ -111,7 +129,8 @@ impl Delivery {
 /// Sends a message that needs no state. Returns false for any other.
 pub fn send_at_once(message: &Publish<'_>, topics: &Topics, io: &mut Io<'_>) -> bool {
     let Publish { qos: qos @ QoS::AtMostOnce, topic, payload, retain, .. } = *message else { return false };
-    let address = topics.address(topic.as_bytes(), io).filter(|_| payload.len() <= PAYLOAD_BYTES_MAX);
+    let address = topics.address(topic.as_bytes(), io);
+    let address = address.filter(|_| payload.len() <= PAYLOAD_BYTES_MAX && io.pay(payload.len()));
     if let Some((kind, topic_id)) = address {
         io.send(Packet::Publish {
             flags: Flags::new(qos, kind).with(Flags::RETAIN, retain),
@@ -185,6 +204,9 @@ impl Outgoing {
 
     /// Handles an answer of the device. The broker gets each acknowledgement once.
     pub fn receive(&mut self, packet: Packet<'_>, topics: &mut Topics, io: &mut Io<'_>) {
+        if self.judge(packet, io) {
+            return;
+        }
         match packet {
             Packet::Regack { topic_id, id, code } => self.registered(topic_id, id, code, topics, io),
             Packet::Puback { id, code: code::ACCEPTED, .. } => self.acknowledged(AckKind::Puback, id, io),
@@ -194,6 +216,56 @@ impl Outgoing {
             Packet::Pubcomp { id } => self.acknowledged(AckKind::Pubcomp, id, io),
             _ => {}
         }
+    }
+
+    /// Takes an answer that may prove the address. Returns true if it is the REGACK of the challenge.
+    fn judge(&mut self, packet: Packet<'_>, io: &mut Io<'_>) -> bool {
+        let random = self.inflight.as_ref().filter(|sent| sent.original_id.is_some());
+        let is_right = match (packet, self.challenge, random) {
+            (Packet::Regack { id, .. }, Some(challenge), _) => id == challenge.id,
+            (Packet::Puback { id, .. } | Packet::Pubrec { id }, _, Some(sent)) => id == sent.id,
+            _ => return false,
+        };
+        io.judge(is_right);
+        if is_right {
+            self.proceed();
+        }
+        is_right && matches!(packet, Packet::Regack { .. })
+    }
+
+    /// Pays for a datagram. Without allowance all messages wait, and the device is asked to prove its address.
+    fn pay(&mut self, bytes: usize, topics: &Topics, io: &mut Io<'_>) -> bool {
+        let is_paid = io.pay(bytes);
+        if !is_paid {
+            self.ask_for_proof(topics, io);
+        }
+        is_paid
+    }
+
+    fn ask_for_proof(&mut self, topics: &Topics, io: &mut Io<'_>) {
+        self.paused_until = Some(io.now.plus(UNPAID_PAUSE_MS));
+        let challenge = self.challenge.get_or_insert_with(|| Challenge { id: io.random_id(), due: io.now });
+        let (topic_id, topic) = topics.any_known(CHALLENGE_BYTES_MAX).unwrap_or(CHALLENGE_TOPIC);
+        if challenge.due <= io.now && (io.trust.take_challenge() || io.pay(topic.len())) {
+            challenge.due = io.now.plus(CHALLENGE_PAUSE_MS);
+            io.send(Packet::Register { topic_id, id: challenge.id, topic });
+        }
+    }
+
+    /// The same for the first message of the queue. One with QoS 1 is a challenge itself, for firmware that knows no REGISTER.
+    fn pay_for_next(&mut self, topics: &Topics, io: &mut Io<'_>) -> Option<()> {
+        let next = self.queue.front()?;
+        let (bytes, is_qos1) = (next.payload.len(), next.flags.qos() == QoS::AtLeastOnce);
+        let is_paid = io.pay(bytes);
+        if !(is_paid || (is_qos1 && bytes <= CHALLENGE_BYTES_MAX && io.trust.take_challenge())) {
+            self.ask_for_proof(topics, io);
+            return None;
+        }
+        if is_qos1 && (!is_paid || (self.challenge.is_some() && !io.is_proved())) {
+            let next = self.queue.front_mut()?;
+            next.original_id = Some(std::mem::replace(&mut next.id, io.random_id()));
+        }
+        Some(())
     }
 
     /// EMQ X 4.4 takes PUBACK and PUBREC for either QoS, so firmware may use one of them for all messages.
@@ -211,7 +283,7 @@ impl Outgoing {
             (Step::Release, _, AckKind::Pubcomp) => (AckKind::Pubcomp, None),
             _ => return,
         };
-        io.request(Request::Ack { kind, packet_id: id });
+        io.request(Request::Ack { kind, packet_id: sent.original_id.unwrap_or(id) });
         self.inflight = next.map(|step| Delivery { id, step, ..Delivery::default() });
     }
 
@@ -298,8 +370,11 @@ impl Outgoing {
                 self.register(registration, topics, io)?;
                 continue;
             }
-            if let Some(inflight) = self.inflight.as_mut().filter(|_| self.retry_at <= io.now) {
-                inflight.send(io);
+            if let Some(inflight) = self.inflight.as_ref().filter(|_| self.retry_at <= io.now) {
+                if !self.pay(inflight.payload.len(), topics, io) {
+                    break;
+                }
+                self.inflight.iter_mut().for_each(|inflight| inflight.send(io));
                 self.retry_at = io.now.plus(io.retry_ms());
             }
             if self.start_next(topics, io).is_none() {
@@ -322,6 +397,9 @@ impl Outgoing {
         let settings = io.shared.settings.clone();
         let name = topics.name(TopicKind::Normal, topic_id, &settings);
         if let Some(topic) = name.filter(|name| tries < TRIES_MAX && name.len() <= PAYLOAD_BYTES_MAX) {
+            if !self.pay(topic.len(), topics, io) {
+                return Ok(());
+            }
             io.send(Packet::Register { topic_id, id, topic });
             let due = io.now.plus(REGISTER_RETRY_MS.min(io.retry_ms()));
             self.registration = Some(Registration { topic_id, id, tries: tries + 1, due });
@@ -350,6 +428,9 @@ impl Outgoing {
             self.registration = Some(Registration::for_message(topic_id, next.id));
             return Some(());
         }
+        if address.is_ok() {
+            self.pay_for_next(topics, io)?;
+        }
         let mut next = self.dequeue(0)?;
         match address {
             Err(loss) => self.discard(next, loss, io),
@@ -365,7 +446,9 @@ impl Outgoing {
     }
 
     /// Reports a lost message, and acknowledges it in place of the device.
-    fn discard(&mut self, Delivery { topic, flags, id, .. }: Delivery, loss: Loss, io: &mut Io<'_>) {
+    fn discard(&mut self, delivery: Delivery, loss: Loss, io: &mut Io<'_>) {
+        let Delivery { topic, flags, id, original_id, .. } = delivery;
+        let id = original_id.unwrap_or(id);
         io.request(Request::Dropped { topic: &topic, qos: flags.qos(), loss });
         match flags.qos() {
             QoS::AtMostOnce => {}

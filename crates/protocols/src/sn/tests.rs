@@ -1,5 +1,6 @@
 //! The test plays the devices and the broker.
 
+mod addresses;
 mod connections;
 mod limits;
 mod lossy;
@@ -80,7 +81,7 @@ impl World {
 
     #[track_caller]
     fn admit(&mut self) -> &mut World {
-        self.verdict(Event::Connected { session_present: false, assigned_id: None })
+        self.verdict(Event::Connected { session_present: false, assigned_id: None, mountpoint: "" })
     }
 
     fn ack(&mut self, kind: AckKind, packet_id: u16) -> &mut World {

@@ -4,8 +4,10 @@ use std::hash::BuildHasher;
 
 use config::gateways::Sn;
 
-use super::io::{DEVICE_BYTES_GRANTED, Io};
+use super::io::{DEVICE_BYTES_GRANTED, Io, Shared};
 use super::packet::{Field, PAYLOAD_BYTES_MAX, TopicKind};
+use super::sleep::Sleep;
+use super::will::WillParts;
 use crate::seed::Seed;
 
 /// A topic counts as its name and these bytes.
@@ -17,6 +19,8 @@ const PERSISTENT_IDS_MAX: u16 = (PERSISTENT_BYTES_MAX / ENTRY_BYTES) as u16;
 /// 0xFFFF is reserved (§5.3.11).
 const ID_MAX: u16 = 0xFFFE;
 const FORMAT: u8 = 1;
+/// The entry with this reserved id has a [`Sleep`] as its name. Earlier releases keep it like a topic that nobody uses.
+const SLEEP_ID: u16 = 0xFFFF;
 
 /// A fact about a topic.
 #[derive(Clone, Copy)]
@@ -73,7 +77,8 @@ impl Topics {
 
     /// Normal and predefined ids are one space. The kind only decides if an id was predefined after its registration.
     pub fn name<'a>(&'a self, kind: TopicKind, id: u16, settings: &'a Sn) -> Option<&'a [u8]> {
-        let own = || self.position(id).ok().map(|index| &*self.entries[index].name);
+        let own =
+            || self.position(id).ok().filter(|_| id != SLEEP_ID).map(|index| &*self.entries[index].name);
         let predefined = || settings.predefined.get(&id).map(String::as_bytes);
         if kind == TopicKind::Predefined { predefined().or_else(own) } else { own().or_else(predefined) }
     }
@@ -142,6 +147,44 @@ impl Topics {
     pub fn subscribed_after(&self, id: u16) -> Option<u16> {
         let later = &self.entries[self.entries.partition_point(|entry| entry.id <= id)..];
         later.iter().find(|entry| entry.marks & Mark::Subscribed as u8 != 0).map(|entry| entry.id)
+    }
+
+    /// Returns the latest sleep of a client id, if the store has one.
+    pub fn stored_sleep(client_id: &str, shared: &Shared) -> Option<Sleep> {
+        Topics::decode(&shared.storage.store.as_ref()?.read(client_id)?, shared.seed)?.sleep()
+    }
+
+    pub fn sleep(&self) -> Option<Sleep> {
+        Sleep::decode(&self.entries[self.position(SLEEP_ID).ok()?].name)
+    }
+
+    /// Notes the sleep of a persistent session. A duration down to half of the stored one is not worth a write.
+    pub fn note_sleep(&mut self, seconds: u16, will: Option<&WillParts>, io: &mut Io<'_>) {
+        let Some(store) = io.shared.storage.store.as_ref().filter(|_| self.is_persistent) else { return };
+        let stored = self.sleep().map(|old| old.seconds).filter(|old| (old / 2..=*old).contains(&seconds));
+        let mut new = Sleep::encode(stored.unwrap_or(seconds), will);
+        let old = self.position(SLEEP_ID).ok();
+        if old.map_or(&[][..], |index| &self.entries[index].name) == new {
+            return;
+        }
+        if let Some(index) = old {
+            self.bytes -= (ENTRY_BYTES + self.entries.remove(index).name.len()) as u32;
+        }
+        if !store.has_capacity() || self.bytes() + ENTRY_BYTES + new.len() > PERSISTENT_BYTES_MAX {
+            new.clear();
+        }
+        if !new.is_empty() {
+            self.insert(SLEEP_ID, 0, &new, io.shared.seed);
+        }
+        if old.is_some() || !new.is_empty() {
+            self.note_change(io);
+        }
+    }
+
+    /// Returns a topic of at most this length whose id the device has.
+    pub fn any_known(&self, bytes_max: usize) -> Option<(u16, &[u8])> {
+        let fits = |entry: &&Entry| entry.marks & Mark::Known as u8 != 0 && entry.name.len() <= bytes_max;
+        self.entries.iter().find(fits).map(|entry| (entry.id, &*entry.name))
     }
 
     pub fn bytes(&self) -> usize {

@@ -8,8 +8,7 @@ use mqtt::Now;
 use super::decoder::Decoder;
 use super::fault::Fault;
 use super::frame::Frame;
-use super::heart_beats::HeartBeats;
-use super::login::{self, Effects};
+use super::login::{self, Effects, Terms};
 use super::output::Output;
 use super::session::Session;
 use crate::session::{End, Event, SessionId, Sessions};
@@ -34,7 +33,7 @@ pub struct Connection {
 
 enum State {
     Greeting { give_up_at: Now },
-    LoggingIn(HeartBeats),
+    LoggingIn(Terms),
     Open(Box<Session>),
     Closed,
 }
@@ -73,13 +72,15 @@ impl Connection {
     /// Handles news from the broker.
     pub fn handle(&mut self, event: Event<'_>, now: Now, fx: &mut dyn Sessions) {
         match (&mut self.state, event) {
-            (State::LoggingIn(beats), Event::Connected { assigned_id, .. }) => {
+            (State::LoggingIn(terms), Event::Connected { assigned_id, session_present, .. }) => {
                 let version = self.output.version.name();
                 let mut frame = self.output.frame("CONNECTED");
                 frame.header("server", "emqx-stomp/1.2").header("version", version);
-                frame.header("heart-beat", &beats.answer()).end(&[]);
-                self.state =
-                    State::Open(Box::new(Session::new(self.id, assigned_id.unwrap_or_default(), *beats)));
+                if terms.is_persistent {
+                    frame.header("session-present", if session_present { "true" } else { "false" });
+                }
+                frame.header("heart-beat", &terms.beats.answer()).end(&[]);
+                self.state = State::Open(Box::new(Session::new(self.id, assigned_id, terms)));
             }
             (State::LoggingIn(_), Event::Ended(reason)) => self.refuse(login::refusal(reason), None, now),
             (State::Open(session), Event::Ended(reason)) => {
@@ -156,8 +157,8 @@ impl Connection {
         if let State::Open(session) = &mut self.state {
             return session.receive(frame, self.output.version, now, fx);
         }
-        let (version, beats) = login::begin(self.id, frame, &self.settings, now, fx)?;
-        (self.output.version, self.state) = (version, State::LoggingIn(beats));
+        let (version, terms) = login::begin(self.id, frame, &self.settings, now, fx)?;
+        (self.output.version, self.state) = (version, State::LoggingIn(terms));
         Ok(())
     }
 
@@ -172,6 +173,9 @@ impl Connection {
     }
 
     fn close(&mut self, end: End, fx: &mut dyn Effects) {
+        if let State::Open(session) = &mut self.state {
+            session.drop_parked(fx);
+        }
         fx.close(self.id, end);
         self.enter_closed();
     }
@@ -196,6 +200,11 @@ impl Connection {
         self.output.unwritten()
     }
 
+    /// The first frame or heart-beat among them, for a transport that takes each as a whole.
+    pub fn first_frame(&self) -> &[u8] {
+        self.output.first_frame()
+    }
+
     /// Removes the first bytes of the output.
     pub fn written(&mut self, count: usize, now: Now) {
         self.output.consume(count);
@@ -206,7 +215,12 @@ impl Connection {
 
     /// Back-pressure towards the broker: the driver holds events back while this is true.
     pub fn is_congested(&self) -> bool {
-        self.output.is_congested()
+        self.output.is_congested() || matches!(&self.state, State::Open(session) if session.parked.is_full())
+    }
+
+    /// Returns whether the client has logged in.
+    pub fn is_open(&self) -> bool {
+        matches!(self.state, State::Open(_))
     }
 
     /// Returns whether the broker knows the client, or decides about its login.

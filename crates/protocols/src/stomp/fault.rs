@@ -25,6 +25,8 @@ pub enum Fault {
     UnknownTransaction(Box<str>),
     /// A transaction has this name already.
     RepeatedTransaction(Box<str>),
+    /// Messages of a persistent session, such as one with this topic, hold up all others.
+    NotSubscribed(Box<str>),
 }
 
 impl fmt::Display for Fault {
@@ -36,6 +38,12 @@ impl fmt::Display for Fault {
             Fault::Version => f.write_str("Supported protocol versions < 1.2"),
             Fault::Login => f.write_str("Login or passcode error!"),
             Fault::Refused(Reason::NotAuthorized) => f.write_str("Not Authorized"),
+            Fault::Refused(Reason::ClientIdNotValid) => {
+                f.write_str("The client-id is not valid, or its session has another owner")
+            }
+            Fault::NotSubscribed(topic) => {
+                write!(f, "The session has messages for {topic}: SUBSCRIBE or UNSUBSCRIBE their destination")
+            }
             Fault::Refused(reason) => write!(f, "Refused: {}", reason.name()),
             Fault::IdInUse(id) => write!(f, "Request sub-id {id} inused "),
             Fault::UnknownTransaction(name) => write!(f, "Transaction {name} not found"),

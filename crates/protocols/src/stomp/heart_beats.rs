@@ -1,9 +1,10 @@
-//! Heart-beats in both directions. The server agrees to the intervals that the client asks for.
+//! Heart-beats in both directions. The server agrees to the intervals that the client asks for, down to a least one.
 
 use mqtt::Now;
 
-/// Least milliseconds between two heart-beats of the server. A shorter interval would let an idle client keep the thread busy.
-const PAUSE_MS_MIN: u64 = 50;
+/// The least interval in milliseconds. With a shorter one an idle client would keep the thread busy, and the usual delays of a network
+/// would end its connection.
+const INTERVAL_MS_MIN: u64 = 100;
 
 /// The intervals of a connection in milliseconds, where 0 is none, and its last traffic.
 #[derive(Clone, Copy)]
@@ -18,7 +19,10 @@ impl HeartBeats {
     /// Reads the header of a CONNECT.
     pub fn parse(header: &str, now: Now) -> Option<HeartBeats> {
         let (incoming, outgoing) = header.split_once(',')?;
-        let (incoming, outgoing) = (incoming.trim().parse().ok()?, outgoing.trim().parse().ok()?);
+        let interval = |text: &str| {
+            text.trim().parse().ok().map(|ms: u64| if ms == 0 { 0 } else { ms.max(INTERVAL_MS_MIN) })
+        };
+        let (incoming, outgoing) = (interval(incoming)?, interval(outgoing)?);
         Some(HeartBeats { incoming, outgoing, heard_at: now, sent_at: now })
     }
 
@@ -34,7 +38,7 @@ impl HeartBeats {
 
     /// The next heart-beat is due after 0.75 intervals without output.
     pub fn send_at(&self) -> Option<Now> {
-        (self.outgoing > 0).then(|| self.sent_at.plus((self.outgoing / 4 * 3).max(PAUSE_MS_MIN)))
+        (self.outgoing > 0).then(|| self.sent_at.plus(self.outgoing / 4 * 3))
     }
 
     /// The client is lost after 2.75 intervals without input.

@@ -9,6 +9,17 @@ use super::frame::{Command, Frame, Version};
 use super::heart_beats::HeartBeats;
 use crate::session::{Login, SessionId, Sessions};
 
+/// The most messages that a persistent session has in flight. The gateway acknowledges none in its client's place.
+pub(super) const PERSISTENT_INFLIGHT_MAX: u16 = 1_000;
+
+/// The facts of a CONNECT that its session needs.
+pub(super) struct Terms {
+    pub beats: HeartBeats,
+    /// Empty if the node assigns it.
+    pub client_id: Box<str>,
+    pub is_persistent: bool,
+}
+
 /// The world of a connection.
 pub trait Effects: Sessions {
     /// Begins a login. `Event::Connected` or `Event::Ended` follows within a limited time.
@@ -25,19 +36,27 @@ pub(super) fn begin(
     settings: &Stomp,
     now: Now,
     fx: &mut dyn Effects,
-) -> Result<(Version, HeartBeats), Fault> {
+) -> Result<(Version, Terms), Fault> {
     if !matches!(frame.command, Command::Connect | Command::Stomp) {
         return Err(Fault::Rule("The first frame must be CONNECT"));
     }
-    let [accepted, beats, name, passcode] =
-        frame.values(["accept-version", "heart-beat", "login", "passcode"]);
+    let [accepted, beats, name, passcode, client_id, clean] =
+        frame.values(["accept-version", "heart-beat", "login", "passcode", "client-id", "clean-session"]);
     let version = accepted.map_or(Some(Version::V10), Version::negotiate).ok_or(Fault::Version)?;
     let beats = HeartBeats::parse(beats.unwrap_or("0,0"), now)
         .ok_or(Fault::Rule("heart-beat is not two numbers, such as 10000,10000"))?;
     // The standard exempts only CONNECT from escapes, but some clients treat STOMP alike.
     let escapes = if frame.command == Command::Stomp { version } else { Version::V10 };
-    let [name, passcode] =
-        [name, passcode].map(|text| text.map(|text| escapes.unescape(text).unwrap_or(text.into())));
+    let [name, passcode, client_id] = [name, passcode, client_id]
+        .map(|text| text.map(|text| escapes.unescape(text).unwrap_or(text.into())));
+    // Applications for other brokers send a `client-id` alone, and may use it for several connections.
+    let (client_id, is_persistent) = match (client_id.as_deref().unwrap_or_default(), clean.map(str::trim)) {
+        (_, None) => ("", false),
+        (id, Some("true")) => (id, false),
+        ("", Some("false")) => return Err(Fault::Missing("client-id")),
+        (id, Some("false")) => (id, true),
+        _ => return Err(Fault::Rule("clean-session is neither true nor false")),
+    };
     let (username, password) =
         (name.as_deref().filter(|name| !name.is_empty()), passcode.as_deref().map(str::as_bytes));
     let is_passcode = |given: &[u8]| given.ct_eq(settings.passcode.reveal().as_bytes()).into();
@@ -48,6 +67,9 @@ pub(super) fn begin(
         _ => return Err(Fault::Login),
     };
     let login = Login {
+        client_id,
+        is_persistent,
+        inflight_max: is_persistent.then_some(PERSISTENT_INFLIGHT_MAX),
         username,
         password: password.filter(|_| !is_authenticated),
         is_authenticated,
@@ -56,7 +78,7 @@ pub(super) fn begin(
         ..Login::default()
     };
     fx.open(session, &login).map_err(refusal)?;
-    Ok((version, beats))
+    Ok((version, Terms { beats, client_id: client_id.into(), is_persistent }))
 }
 
 /// The answer to a refused login. It does not tell an unknown name from a wrong passcode.

@@ -56,6 +56,20 @@ impl Output {
         &self.bytes[self.written..]
     }
 
+    /// The unwritten bytes have to begin with a frame or a heart-beat.
+    pub fn first_frame(&self) -> &[u8] {
+        let bytes = self.unwritten();
+        let Some(head) = memchr::memmem::find(bytes, b"\n\n").filter(|_| bytes[0] != b'\n') else {
+            return &bytes[..bytes.len().min(1)];
+        };
+        // `Writer::end` puts this header last, and only before a body.
+        let last_line = bytes[..head].rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+        let digits =
+            last_line.strip_prefix(b"content-length:").and_then(|digits| str::from_utf8(digits).ok());
+        let body: usize = digits.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+        &bytes[..bytes.len().min(head + body + b"\n\n\0".len())]
+    }
+
     pub fn consume(&mut self, count: usize) {
         self.written += count;
         if self.written >= self.unwritten().len() {

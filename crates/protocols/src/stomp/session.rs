@@ -9,8 +9,10 @@ use mqtt::{Now, Property, QoS, Reason, topic};
 use super::fault::Fault;
 use super::frame::{Command, Frame, Version};
 use super::heart_beats::HeartBeats;
+use super::login::{PERSISTENT_INFLIGHT_MAX, Terms};
 use super::message::{self, Message};
 use super::output::Output;
+use super::parked::Parked;
 use super::receipts::{Receipt, Receipts};
 use super::subscriptions::{AckMode, Added, Subscription, Subscriptions};
 use super::transactions::{Action, Transaction, Transactions};
@@ -30,6 +32,9 @@ pub(super) struct Session {
     receipts: Receipts,
     subscriptions: Subscriptions,
     pub unacknowledged: Unacknowledged,
+    pub parked: Parked,
+    /// Some parked messages may have a subscription now.
+    has_new_destination: bool,
     transactions: Transactions,
     /// The rest of the current frame. The next frame waits for it.
     steps: VecDeque<Step>,
@@ -50,14 +55,21 @@ enum Step {
 }
 
 impl Session {
-    pub fn new(id: SessionId, client_id: &str, beats: HeartBeats) -> Session {
+    pub fn new(id: SessionId, assigned_id: Option<&str>, terms: &Terms) -> Session {
+        let (subscriptions, unacknowledged) = if terms.is_persistent {
+            (Subscriptions::persistent(), Unacknowledged::persistent(id))
+        } else {
+            (Subscriptions::default(), Unacknowledged::new(id))
+        };
         Session {
             id,
-            client_id: client_id.into(),
-            beats,
+            client_id: assigned_id.unwrap_or(&terms.client_id).into(),
+            beats: terms.beats,
             receipts: Receipts::default(),
-            subscriptions: Subscriptions::default(),
-            unacknowledged: Unacknowledged::new(id),
+            subscriptions,
+            unacknowledged,
+            parked: Parked::default(),
+            has_new_destination: false,
             transactions: Transactions::default(),
             steps: VecDeque::new(),
             step_bytes: 0,
@@ -116,6 +128,7 @@ impl Session {
         let receipt: Receipt = receipt.map(|text| version.unescape(text)).transpose()?.map(Into::into);
         let destination = || version.required("destination", destination);
         let name = || version.required("transaction", transaction);
+        self.has_new_destination |= matches!(frame.command, Command::Subscribe | Command::Unsubscribe);
         match frame.command {
             Command::Send if transaction.is_some() => {
                 let message = Message::new(destination()?, frame, version, fx.zone())?;
@@ -222,7 +235,7 @@ impl Session {
 
     pub fn handle(&mut self, event: Event<'_>, out: &mut Output, now: Now, fx: &mut dyn Sessions) {
         let (packet_id, reason) = match event {
-            Event::Message(publish) => return self.deliver(&publish, out, fx),
+            Event::Message(publish) => return self.deliver_or_park(&publish, out, now, fx),
             Event::Ack { kind: AckKind::Pubrel, packet_id, .. } => {
                 return fx.request(self.id, Request::Ack { kind: AckKind::Pubcomp, packet_id });
             }
@@ -245,17 +258,45 @@ impl Session {
         }
     }
 
+    fn deliver_or_park(&mut self, publish: &Publish<'_>, out: &mut Output, now: Now, fx: &mut dyn Sessions) {
+        self.deliver_parked(out, fx);
+        match identifier(publish).filter(|identifier| self.subscriptions.is_inherited(*identifier)) {
+            Some(identifier) => {
+                let window = fx.zone().max_inflight.unwrap_or(u16::MAX).min(PERSISTENT_INFLIGHT_MAX);
+                self.parked.add(identifier, publish, window.into(), now);
+            }
+            None => self.deliver(publish, out, fx),
+        }
+    }
+
+    fn deliver_parked(&mut self, out: &mut Output, fx: &mut dyn Sessions) {
+        if std::mem::take(&mut self.has_new_destination) {
+            for message in self.parked.take(|identifier| !self.subscriptions.is_inherited(identifier)) {
+                self.deliver(&message.view(), out, fx);
+            }
+        }
+    }
+
+    /// Reports the parked messages with QoS 0, which end with the connection.
+    pub fn drop_parked(&mut self, fx: &mut dyn Sessions) {
+        for message in self.parked.take(|_| true) {
+            if let Publish { qos: qos @ QoS::AtMostOnce, topic, .. } = message.view() {
+                fx.request(self.id, Request::Dropped { topic, qos, loss: Loss::Expired });
+            }
+        }
+    }
+
     fn deliver(&mut self, publish: &Publish<'_>, out: &mut Output, fx: &mut dyn Sessions) {
         let dropped = |loss| Request::Dropped { topic: publish.topic, qos: publish.qos, loss };
-        let receivers = match publish
-            .properties
-            .find(|p| if let Property::SubscriptionId(id) = p { Some(id) } else { None })
-        {
+        let identifier = identifier(publish);
+        let stays = publish.qos > QoS::AtMostOnce
+            && identifier.is_some_and(|it| self.subscriptions.keeps_unwanted(it));
+        let receivers = match identifier {
             Some(identifier) => self.subscriptions.receivers(identifier, publish),
             // The node has subscribed for the client.
             None => &[Subscription { id: publish.topic.into(), mode: AckMode::Auto, identifier: 0 }],
         };
-        if receivers.is_empty() && publish.qos == QoS::AtMostOnce {
+        if receivers.is_empty() && !stays {
             fx.request(self.id, dropped(Loss::Expired));
         } else if receivers.is_empty() {
             self.last_message_id += 1;
@@ -317,6 +358,11 @@ impl Session {
 
     /// Handles the timers. Returns the end of the session if that has come.
     pub fn expire(&mut self, out: &mut Output, now: Now, fx: &mut dyn Sessions) -> Option<End> {
+        self.deliver_parked(out, fx);
+        if let Some((_, topic)) = self.parked.stall().filter(|(at, _)| now >= *at) {
+            out.error(&Fault::NotSubscribed(topic.into()), None);
+            return Some(End::ProtocolError);
+        }
         self.unacknowledged.waive(now, fx);
         if self.beats.send_at().is_some_and(|at| now >= at) {
             out.heart_beat();
@@ -330,7 +376,8 @@ impl Session {
     }
 
     pub fn wake_at(&self) -> Option<Now> {
-        [self.deadline().map(|(_, at)| at), self.beats.send_at(), self.unacknowledged.wake_at()]
+        let stall_at = self.parked.stall().map(|(at, _)| at);
+        [self.deadline().map(|(_, at)| at), self.beats.send_at(), self.unacknowledged.wake_at(), stall_at]
             .into_iter()
             .flatten()
             .min()
@@ -345,6 +392,14 @@ impl Session {
     }
 
     pub fn bytes(&self) -> usize {
-        self.receipts.bytes() + self.subscriptions.bytes() + self.transactions.bytes() + self.step_bytes
+        self.receipts.bytes()
+            + self.subscriptions.bytes()
+            + self.transactions.bytes()
+            + self.parked.bytes()
+            + self.step_bytes
     }
+}
+
+fn identifier(publish: &Publish<'_>) -> Option<u32> {
+    publish.properties.find(|p| if let Property::SubscriptionId(id) = p { Some(id) } else { None })
 }

@@ -2,12 +2,14 @@
 //!
 //! The subscription identifier of MQTT leads back from a message, whatever has rewritten or mounted its topic. Its upper bits number
 //! the destination. Its lowest byte names the id that has subscribed last, which alone is owed the retained messages.
+//! In a persistent session the number is a hash of the destination, so it is the same for each connection.
 
 use std::collections::BTreeMap;
 
 use mqtt::QoS;
 use mqtt::packet::{Publish, RetainHandling, SubscriptionOptions};
 use mqtt::topic::ParsedFilter;
+use siphasher::sip::SipHasher13;
 
 use super::fault::Fault;
 
@@ -16,6 +18,7 @@ const IDS_PER_DESTINATION_MAX: usize = 32;
 const BYTES_MAX: usize = 8 << 20;
 /// Memory of a subscription beside its texts.
 const ENTRY_BYTES: usize = 256;
+const LEFT_BYTES: usize = 16;
 /// A subscription identifier has 28 bits.
 const NUMBER_MAX: u32 = (1 << 20) - 1;
 
@@ -59,6 +62,9 @@ pub(super) struct Subscriptions {
     /// Numbers go round, so a late message of a removed destination finds no other.
     last_number: u32,
     bytes: usize,
+    is_persistent: bool,
+    /// The destinations that a persistent session has left on this connection, and whether each is shared.
+    left: BTreeMap<u32, bool>,
 }
 
 struct Destination {
@@ -77,6 +83,21 @@ impl Destination {
 }
 
 impl Subscriptions {
+    pub fn persistent() -> Subscriptions {
+        Subscriptions { is_persistent: true, ..Subscriptions::default() }
+    }
+
+    /// Returns whether a message is for a destination of an earlier connection, which this one has not named yet.
+    pub fn is_inherited(&self, identifier: u32) -> bool {
+        let number = identifier >> 8;
+        self.is_persistent && !self.destinations.contains_key(&number) && !self.left.contains_key(&number)
+    }
+
+    /// Returns whether a message without a receiver stays in flight, so that its shared group gets it back.
+    pub fn keeps_unwanted(&self, identifier: u32) -> bool {
+        !self.is_persistent || self.left.get(&(identifier >> 8)) == Some(&true)
+    }
+
     /// Adds a subscription. A repeated one goes to the broker too, which may have removed it without notice.
     pub fn add(&mut self, id: &str, filter: &str, mode: AckMode) -> Result<Added, Fault> {
         let parsed = ParsedFilter::parse(filter, None)
@@ -93,7 +114,8 @@ impl Subscriptions {
             None if self.bytes >= BYTES_MAX => return Err(Fault::Rule("The subscriptions exceed 8 MB")),
             None => {}
         }
-        let number = known.unwrap_or_else(|| self.free_number());
+        let number = known.unwrap_or_else(|| self.free_number(filter));
+        self.left.remove(&number);
         let destination = self.destinations.entry(number).or_insert_with(|| {
             self.by_filter.insert(key(filter).into(), number);
             let is_shared = matches!(parsed, ParsedFilter::Shared { .. });
@@ -117,7 +139,11 @@ impl Subscriptions {
         })
     }
 
-    fn free_number(&mut self) -> u32 {
+    fn free_number(&mut self, filter: &str) -> u32 {
+        if self.is_persistent {
+            // Stored sessions have these numbers, so the hash must never change.
+            self.last_number = SipHasher13::new().hash(key(filter).as_bytes()) as u32 & NUMBER_MAX;
+        }
         loop {
             self.last_number = self.last_number % NUMBER_MAX + 1;
             if !self.destinations.contains_key(&self.last_number) {
@@ -133,11 +159,18 @@ impl Subscriptions {
 
     /// Removes all subscriptions of a destination, and returns its filter.
     pub fn remove_destination(&mut self, filter: &str) -> Option<Box<str>> {
-        self.remove(*self.by_filter.get(key(filter))?, |_| true)
+        if let Some(number) = self.by_filter.get(key(filter)) {
+            return self.remove(*number, |_| true);
+        }
+        // An earlier connection may have subscribed it.
+        let parsed = ParsedFilter::parse(filter, None).filter(|_| self.is_persistent)?;
+        let number = self.free_number(filter);
+        self.left.insert(number, matches!(parsed, ParsedFilter::Shared { .. }));
+        Some(filter.into())
     }
 
     fn remove(&mut self, number: u32, is_meant: impl FnMut(&mut Subscription) -> bool) -> Option<Box<str>> {
-        let Destination { filter, subscriptions, .. } = self.destinations.get_mut(&number)?;
+        let Destination { filter, subscriptions, is_shared, .. } = self.destinations.get_mut(&number)?;
         for Subscription { id, .. } in subscriptions.extract_if(.., is_meant) {
             self.by_id.remove(&id);
             self.bytes -= bytes(&id, filter);
@@ -146,6 +179,7 @@ impl Subscriptions {
             return None;
         }
         self.by_filter.remove(key(filter));
+        self.left.extend(self.is_persistent.then_some((number, *is_shared)));
         self.destinations.remove(&number).map(|destination| destination.filter)
     }
 
@@ -167,7 +201,7 @@ impl Subscriptions {
     }
 
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.left.len() * LEFT_BYTES
     }
 }
 

@@ -1,5 +1,7 @@
 //! A connection between a scripted client and a scripted broker. In the texts of frames, `|` stands for a line feed and `@` for NUL.
 
+mod persistence;
+
 use config::gateways::Stomp;
 use mqtt::packet::{AckKind, Publish};
 use mqtt::{Now, Properties, Property, QoS, Reason};
@@ -8,7 +10,8 @@ use super::Connection;
 use crate::recorder::{Call, Recorder};
 use crate::session::{End, Event, Loss, SessionId};
 
-const CONNECTED: Event<'_> = Event::Connected { session_present: false, assigned_id: Some("c") };
+const CONNECTED: Event<'_> =
+    Event::Connected { session_present: false, assigned_id: Some("c"), mountpoint: "" };
 
 struct Client {
     machine: Connection,
@@ -472,4 +475,30 @@ fn heart_beats_go_both_ways() {
     assert_eq!(client.read(), "|");
     client.send("|");
     assert_eq!((client.at(4_249), client.at(4_250)), (vec![], vec![Call::Close(End::TimedOut)]));
+}
+
+#[test]
+fn heart_beats_have_a_least_interval_which_the_client_learns() {
+    let mut client = Client::with(Stomp::default());
+    client.send("CONNECT|heart-beat:1,10||@");
+    client.event(CONNECTED);
+    assert!(client.read().contains("|heart-beat:100,100|"));
+    assert_eq!((client.at(274), client.at(275)), (vec![], vec![Call::Close(End::TimedOut)]));
+}
+
+#[test]
+fn the_output_splits_into_whole_frames() {
+    let mut client = Client::connected("1.2|heart-beat:0,1000");
+    let id = client.subscribe("id:0|destination:t");
+    client.at(750);
+    let (properties, payloads) = (list(&[Property::SubscriptionId(id)]), [&b"\0\n\n\0"[..], b""]);
+    for payload in payloads {
+        client.event(Event::Message(Publish { payload, ..message(&properties, 0) }));
+    }
+    for end in [&b"\n"[..], b"content-length:4\n\n\0\n\n\0\0", b"text/plain\n\n\0"] {
+        let frame = client.machine.first_frame().to_vec();
+        assert!(frame.ends_with(end) && (frame.len() == 1 || frame.starts_with(b"MESSAGE\n")), "{frame:?}");
+        client.machine.written(frame.len(), client.now);
+    }
+    assert_eq!(client.machine.first_frame(), b"");
 }

@@ -2,6 +2,7 @@
 //! the connection ends.
 //!
 //! EMQ X 4.4 ignores acknowledgements, so some applications send none. The gateway waives the oldest ones to keep those served.
+//! It waives none of a persistent session, whose window limits them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +27,7 @@ pub(super) enum Answer {
 
 pub(super) struct Unacknowledged {
     session: SessionId,
+    is_persistent: bool,
     /// By `message-id`.
     frames: BTreeMap<u64, Sent>,
     /// The frames of subscriptions with `ack:client`: their identifier and `message-id`.
@@ -55,10 +57,15 @@ struct InFlight {
 }
 
 impl Unacknowledged {
+    pub fn persistent(session: SessionId) -> Unacknowledged {
+        Unacknowledged { is_persistent: true, ..Unacknowledged::new(session) }
+    }
+
     pub fn new(session: SessionId) -> Unacknowledged {
         let (frames, cumulative, messages) = Default::default();
         Unacknowledged {
             session,
+            is_persistent: false,
             frames,
             cumulative,
             messages,
@@ -80,7 +87,9 @@ impl Unacknowledged {
                 InFlight { topic: publish.topic.into(), qos: publish.qos, bytes, frames: 0 }
             });
             message.frames += 1;
-        } else if cumulative.and_then(|identifier| self.oldest_of(identifier, number)).is_none() {
+        } else if cumulative.and_then(|identifier| self.oldest_of(identifier, number)).is_none()
+            || (self.is_persistent && self.frames.len() >= FRAMES_MAX)
+        {
             return;
         }
         self.cumulative.extend(cumulative.map(|identifier| (identifier, number)));
@@ -115,7 +124,9 @@ impl Unacknowledged {
     /// Acknowledges the oldest messages in the client's place, as far as the limits demand.
     pub fn waive(&mut self, now: Now, fx: &mut dyn Sessions) {
         self.is_stalled = false;
-        while let Some((&oldest, sent)) = self.frames.first_key_value() {
+        while !self.is_persistent
+            && let Some((&oldest, sent)) = self.frames.first_key_value()
+        {
             let is_full = fx.zone().max_inflight.is_some_and(|max| self.messages.len() >= usize::from(max));
             let is_overdue = is_full
                 && (sent.subscription.is_none() || now >= *self.patience.get_or_insert(now.plus(STALL_MS)));

@@ -125,7 +125,10 @@ impl Run {
         let event = match call {
             Call::Open { .. } => {
                 self.connected.push(session);
-                refusal.map_or(Event::Connected { session_present: false, assigned_id: None }, Event::Ended)
+                refusal.map_or(
+                    Event::Connected { session_present: false, assigned_id: None, mountpoint: "" },
+                    Event::Ended,
+                )
             }
             Call::Publish { packet_id, .. } | Call::Authorize { packet_id, .. } => {
                 Event::Ack { kind: AckKind::Puback, packet_id, reason: refusal.unwrap_or(Reason::Success) }

@@ -51,7 +51,9 @@ impl World {
         for _ in 0..rounds {
             for (session, call) in std::mem::take(&mut self.fx.calls) {
                 let event = match call {
-                    Call::Open { .. } => Event::Connected { session_present: false, assigned_id: None },
+                    Call::Open { .. } => {
+                        Event::Connected { session_present: false, assigned_id: None, mountpoint: "" }
+                    }
                     Call::Subscribe { packet_id, qos, filter, .. } => {
                         assert!(filter.split('/').count() == 4 && !filter.contains('+'));
                         Event::Subscribed { packet_id, outcome: Ok(qos) }

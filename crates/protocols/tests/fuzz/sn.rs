@@ -96,7 +96,11 @@ fn run(record: Option<Vec<u8>>, random: &mut Random) {
                 gateway.handle(session, Event::Ended(Reason::Unspecified), now, &mut fx);
             }
             (1..14, Some(session)) => {
-                let connected = Event::Connected { session_present: random.below(4) > 0, assigned_id: None };
+                let connected = Event::Connected {
+                    session_present: random.below(4) > 0,
+                    assigned_id: None,
+                    mountpoint: "",
+                };
                 gateway.handle(
                     session,
                     if logins.remove(&session) { connected } else { event(random) },

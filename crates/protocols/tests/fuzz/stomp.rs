@@ -129,7 +129,11 @@ fn a_stomp_connection_keeps_the_contract_and_ends_after_its_input() {
         let mut machine = Connection::new(SessionId(0), settings.clone(), now);
         let greeting = format!("STOMP\naccept-version:1.{}\nheart-beat:20000,1\n\n\0", random.below(3));
         machine.receive((greeting + "BEGIN\ntransaction:T\n\n\0").as_bytes(), now, &mut fx);
-        machine.handle(Event::Connected { session_present: false, assigned_id: None }, now, &mut fx);
+        machine.handle(
+            Event::Connected { session_present: false, assigned_id: None, mountpoint: "" },
+            now,
+            &mut fx,
+        );
         let mut world =
             World { machine, fx, now, asked: Vec::new(), in_flight: BTreeSet::new(), identifiers: vec![1] };
         random.list(100, |random| world.step(random));

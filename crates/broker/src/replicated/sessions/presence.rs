@@ -1,12 +1,13 @@
 //! Sessions begin, get and lose connections, and end.
 
-use consensus::NodeKey;
+use consensus::{NodeKey, codec};
 use mqtt::Epoch;
 
 use super::Sessions;
+use crate::ownership::{Admission, Claimant, Owner};
 use crate::replicated::notice::{Answer, Attached, Counted, Notice};
 use crate::replicated::pace::Pace;
-use crate::replicated::request::{Attach, Handle, Terms};
+use crate::replicated::request::{Attach, Facts, Handle, Terms};
 use crate::replicated::session::{Parting, Presence, Session, connected_at};
 use crate::will::End;
 use crate::{Cause, SessionChange};
@@ -15,9 +16,17 @@ use crate::{Cause, SessionChange};
 const ATTACHES_PER_ENTRY: u64 = 1 << 20;
 
 impl Sessions {
-    pub(super) fn attach(&mut self, node: NodeKey, seen: u64, attach: Attach<'_>) {
+    pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: Attach<'_>) {
+        let (address, admission) = (attach.address, self.admission(attach.terms));
+        self.work.has_new_rules |= admission != Admission::Admit;
+        if admission == Admission::Refuse {
+            if self.at.own == Some(node) {
+                self.tell(address.shard, Notice::Answer(address, Answer::Foreign));
+            }
+            return;
+        }
+        attach.clean_start |= admission == Admission::BeginAnew;
         self.wills.note_attach(attach.terms.id, seen);
-        let address = attach.address;
         if self.has_current_rules() {
             // The number depends only on the position of the request in the Raft log, so the loss of an entry gives it to no other session.
             self.counters.attachments =
@@ -33,6 +42,18 @@ impl Sessions {
             self.change_queue(slot, |editor| editor.queue.limits = limits);
             self.refill(slot);
         }
+    }
+
+    /// The shard has asked its own replica about the owner, but that may have lacked the latest entries.
+    fn admission(&self, terms: Terms<'_>) -> Admission {
+        let slot = self.table.find(terms.id).filter(|_| self.has_rules_3());
+        let judge = |slot: u32| {
+            let new = codec::take::<Facts<'_>>(&mut &*terms.facts.0)?;
+            let claimant = Claimant::without_session(Owner::of_facts(&new), new.restriction);
+            let old = (!claimant.is_unrestricted()).then_some(&*self.table[slot].facts)?;
+            Some(claimant.admission(Owner::of_facts(&codec::take(&mut &*old)?)))
+        };
+        slot.and_then(judge).unwrap_or(Admission::Admit)
     }
 
     fn answer(&mut self, node: NodeKey, seen: u64, attach: Attach<'_>) -> Answer {

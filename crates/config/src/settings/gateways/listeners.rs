@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::kind::Kind;
 use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, size, string};
-use crate::settings::listener::{Listener, Protocol};
+use crate::settings::listener::{Listener, Origins, Protocol, WebSocket};
 use crate::settings::tls::{self, CertPart, ListenerTls, Psk};
 use crate::settings::zone::{Anonymous, Zone, Zones};
 use crate::table::{Row, settings};
@@ -25,6 +25,10 @@ settings! {
             "stomp.listener": Listen = "61613";
             /// Speaks TLS on this address.
             "stomp.listener.ssl": Flag = "off";
+            /// Address for STOMP over WebSocket: a TCP port, or an address with a port. Without this line there is no such listener.
+            "stomp.websocket": Listen;
+            /// Speaks TLS on this address, with the certificates and TLS settings of `stomp.listener`.
+            "stomp.websocket.ssl": Flag = "off";
             /// Address of a listener for plain UDP, such as `0.0.0.0:5683`. Without a line there is none.
             "{coap,lwm2m}.bind.udp.$number": Listen;
             /// Address of a listener for DTLS, such as `0.0.0.0:5684`. Without a line there is none.
@@ -108,6 +112,14 @@ settings! {
         psk: Option<Psk> = tls::psk, ["{coap,lwm2m}.dtls.psk_ciphers": Text];
     }
 
+    /// `stomp.websocket.*`.
+    pub struct Web(reader) @ NewConnections {
+        /// Path in the URL of the WebSocket.
+        path: String = string, ["stomp.websocket.path": Text = "/stomp"];
+        /// Origins of the web pages that may connect, separated by commas. Without this line all may.
+        origins: Vec<String> = list, ["stomp.websocket.check_origins": Text];
+    }
+
     /// The settings of TLS that DTLS does not have.
     pub struct StreamTls(reader) @ NewConnections {
         /// Versions of TLS, separated by commas: tlsv1.3, tlsv1.2, tlsv1.1, tlsv1. Without this line: the first two. If the list
@@ -123,7 +135,7 @@ settings! {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [Ports::rows(), Encryption::rows(), StreamTls::rows()].concat()
+    [Ports::rows(), Encryption::rows(), Web::rows(), StreamTls::rows()].concat()
 }
 
 /// Reads the listeners of a gateway.
@@ -152,13 +164,14 @@ pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) 
         nodelay: None,
         peer_cert_as_username: as_username,
         peer_cert_as_clientid: as_client_id,
-        tls: matches!(protocol, Protocol::Ssl | Protocol::Dtls).then(|| encryption(&reader, kind)),
-        websocket: None,
+        tls: matches!(protocol, Protocol::Ssl | Protocol::Wss | Protocol::Dtls)
+            .then(|| encryption(&reader, kind)),
+        websocket: matches!(protocol, Protocol::Ws | Protocol::Wss).then(|| websocket(&reader)),
     };
     all.into_iter().map(listener).collect()
 }
 
-fn ports([sn, stomp, ssl, udp, dtls]: &[Setting; 5], kind: Kind) -> Vec<Port> {
+fn ports([sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7], kind: Kind) -> Vec<Port> {
     let port = |protocol, name: &str, line: &Setting| {
         let address = line.parse(value::listen)?;
         line.require(
@@ -173,7 +186,11 @@ fn ports([sn, stomp, ssl, udp, dtls]: &[Setting; 5], kind: Kind) -> Vec<Port> {
     match kind {
         Kind::Sn => Vec::from_iter(port(Protocol::Udp, "1", sn)),
         Kind::Stomp => {
-            Vec::from_iter(port(if flag(ssl) { Protocol::Ssl } else { Protocol::Tcp }, "1", stomp))
+            let stream = port(if flag(ssl) { Protocol::Ssl } else { Protocol::Tcp }, "1", stomp);
+            let web = web
+                .text()
+                .and_then(|_| port(if flag(web_ssl) { Protocol::Wss } else { Protocol::Ws }, "1", web));
+            stream.into_iter().chain(web).collect()
         }
         Kind::Coap | Kind::Lwm2m => [numbered(Protocol::Udp, udp), numbered(Protocol::Dtls, dtls)].concat(),
     }
@@ -199,6 +216,22 @@ fn zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
         zone.bypass_auth_plugins = false;
     }
     zone
+}
+
+fn websocket(reader: &Reader) -> WebSocket {
+    let Web { path, origins } = Web::read(reader);
+    WebSocket {
+        path,
+        fail_if_no_subprotocol: false,
+        subprotocols: ["v12.stomp", "v11.stomp", "v10.stomp", "stomp"].map(String::from).into(),
+        // A client could forge these headers, and so evade bans and the ACL.
+        proxy_address_header: String::new(),
+        proxy_port_header: String::new(),
+        idle_timeout: None,
+        max_frame_size: None,
+        origins: (!origins.is_empty()).then_some(Origins { allow_absence: true, allowed: origins }),
+        compression: None,
+    }
 }
 
 fn encryption(reader: &Reader, kind: Kind) -> ListenerTls {

@@ -31,6 +31,9 @@ settings! {
         predefined: BTreeMap<u16, String> = predefined, ["mqtt.sn.predefined.topic.$id": Text];
         /// Sends REGISTER for the subscribed topics when a device resumes its session.
         subs_resume: bool = flag, ["mqtt.sn.subs_resume": Boolean = "false"];
+        /// Limits the bytes for addresses that have not shown that they receive them. Switch it off only in a network without forged
+        /// addresses, for devices that answer neither REGISTER nor QoS 1.
+        verify_address: bool = flag, ["mqtt.sn.verify_address": Flag = "on"];
     }
 
     /// `stomp.*`.

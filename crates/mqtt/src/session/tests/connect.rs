@@ -11,7 +11,7 @@ fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
         session.connack(
             connect,
             zone,
-            Welcome { session_present: present, assigned_id: assigned, expiry, proof: None },
+            Welcome { session_present: present, assigned_id: assigned, expiry, ..Welcome::default() },
             &mut out,
         );
         describe(connect.version, &out.take_bytes()).concat()

@@ -117,14 +117,14 @@ impl Worker {
     ) {
         let connect = login.packet();
         self.report_login(at, login, &info.client_id);
-        let conn = &mut self.conns[at as usize];
-        if let Some(policy) = conn.listener.flapping
-            && self.flapping.is_too_often(&info.client_id, policy, now)
+        if let Some(policy) = self.conns[at as usize].listener.flapping
+            && self.is_flapping(&info, connect.clean_start, policy, now)
         {
             self.ban_flapping(&info.client_id, policy);
             self.effects.remember(&info.client_id, What::Refused(Reason::Banned), info.peer);
             return self.refuse(at, login, &info.client_id, Reason::Banned, now);
         }
+        let conn = &mut self.conns[at as usize];
         for kind in conn.listener.weak_tls.due(conn.stream.weaknesses(), self.effects.epoch.0) {
             let (clientid, peer) = (&*info.client_id, info.peer);
             tracing::warn!(clientid, %peer, kind, "a client's TLS is out of date");
@@ -160,6 +160,23 @@ impl Worker {
             self.effects.hold_output(ConnId(at));
         }
         self.process_partial(at, now);
+    }
+
+    /// A login that may be refused for the owner of its client id counts only when it has passed. Otherwise a stranger could have the
+    /// owner banned.
+    fn is_flapping(
+        &mut self,
+        info: &ConnInfo,
+        is_clean_start: bool,
+        policy: FlappingPolicy,
+        now: Now,
+    ) -> bool {
+        self.shard.take_checked_logins().iter().for_each(|id| self.flapping.adjust(id, 1));
+        let is_too_often = self.flapping.is_too_often(&info.client_id, policy, now);
+        if self.shard.checks_owner(info, is_clean_start) {
+            self.flapping.adjust(&info.client_id, -1);
+        }
+        is_too_often
     }
 
     /// Refuses, counts and logs a client that may not log in. A failed login is a warning, as it can be an attack or a device that somebody

@@ -34,6 +34,7 @@ pub type Identity = (u64, u64);
 /// The state that an idle client needs.
 pub struct Client {
     pub identity: Identity,
+    /// A keyed hash of its mount point, from the login on; 0 without one.
     scope: u64,
     /// The peer of the latest request.
     peer: Peer,
@@ -78,11 +79,11 @@ pub enum Input<'a> {
 }
 
 impl Client {
-    pub fn new(identity: Identity, scope: u64, peer: Peer, now: Now) -> Client {
+    pub fn new(identity: Identity, peer: Peer, now: Now) -> Client {
         let observations = Observations::default();
         Client {
             identity,
-            scope,
+            scope: 0,
             peer,
             is_connected: false,
             used_at: now,
@@ -128,6 +129,11 @@ impl Client {
     pub fn ends_at(&self) -> Option<Now> {
         (self.is_connected && self.work.is_none() && self.observations.is_empty())
             .then(|| self.used_at.plus(IDLE_MS))
+    }
+
+    /// Returns whether a request without a password may use this session. A back end may have chosen the mount point by the address.
+    pub fn is_open_to(&self, peer: &Peer) -> bool {
+        (self.is_connected && self.scope == 0) || self.peer.may_move_to(peer)
     }
 
     pub fn requests(&self) -> u32 {
@@ -180,7 +186,11 @@ impl Client {
 
     fn handle(&mut self, event: Event<'_>, work: &mut Work, turn: &mut Turn<'_>) {
         match event {
-            Event::Connected { .. } => self.is_connected = true,
+            Event::Connected { mountpoint, .. } => {
+                self.is_connected = true;
+                self.scope =
+                    if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one(mountpoint) | 1 };
+            }
             Event::Message(message) => {
                 let owner = self.owner();
                 self.observations.deliver(&message, owner, turn);

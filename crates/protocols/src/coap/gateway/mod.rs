@@ -14,7 +14,7 @@ mod turn;
 mod uploads;
 mod values;
 
-use std::hash::{BuildHasher, Hash};
+use std::hash::Hash;
 
 use hashbrown::HashTable;
 use mqtt::Now;
@@ -82,10 +82,11 @@ impl Gateway {
             return Ok(None);
         };
         let identity = self.identity(from, &login);
-        let known = self
-            .index
-            .find(identity.0, |session| self.clients[session.0 as usize].identity == identity)
-            .copied();
+        let is_sender = |client: &Client| {
+            client.identity == identity && (login.password.is_some() || client.is_open_to(from))
+        };
+        let known =
+            self.index.find(identity.0, |session| is_sender(&self.clients[session.0 as usize])).copied();
         exchange.key =
             exchange.key.after(known.map_or(0, |session| self.clients[session.0 as usize].requests()));
         if message.header.code == code::GET {
@@ -122,13 +123,7 @@ impl Gateway {
     ) -> Result<SessionId, u8> {
         let session = SessionId(self.clients.vacant_key() as u32);
         fx.open(session, from, login).map_err(resources::login_refusal)?;
-        let mount = fx.zone().mountpoint.as_deref().unwrap_or_default();
-        let scope = (
-            mount,
-            mount.contains("%c").then_some(login.client_id),
-            login.username.filter(|_| mount.contains("%u")),
-        );
-        self.clients.insert(Client::new(identity, self.shared.seed.hash_one(scope), *from, now));
+        self.clients.insert(Client::new(identity, *from, now));
         self.index.insert_unique(identity.0, session, |session| self.clients[session.0 as usize].identity.0);
         Ok(session)
     }

@@ -104,9 +104,10 @@ impl World {
     fn step(&mut self) {
         for (session, call) in take(&mut self.fx.calls) {
             match call {
-                Call::Open { .. } => {
-                    self.event(session, Event::Connected { session_present: false, assigned_id: None })
-                }
+                Call::Open { .. } => self.event(
+                    session,
+                    Event::Connected { session_present: false, assigned_id: None, mountpoint: "" },
+                ),
                 Call::Subscribe { packet_id, qos, .. } => {
                     self.session = session;
                     self.event(session, Event::Subscribed { packet_id, outcome: Ok(qos) });

@@ -10,7 +10,8 @@ const WILL_TOPIC: Packet<'_> = WillTopic { flags: Some(Flags(0)), topic: b"gone"
 fn a_stranger_finds_the_gateway_and_learns_that_it_must_connect() {
     let mut world = World::new();
     assert_eq!(world.wait(900_000).fx.broadcasts, [[5, 0, 1, 3, 132]; 2]);
-    world.send(SearchGw { radius: 0 }).send(WAKE).gets(&[GwInfo { gateway_id: 1, address: b"" }, Pingresp]);
+    world.send(SearchGw { radius: 0 }).send(WAKE).gets(&[GwInfo { gateway_id: 1, address: b"" }, BYE]);
+    world.send(PING).gets(&[BYE]);
     world.send(publish(2, AB, 0, b"")).send(register(0, 1, "t")).gets(&[BYE, BYE]);
     world.send(BYE).send(Pingresp).send(ACCEPTED).send(publish(0x62, AB, 0, b"")).gets(&[]).calls(&[]);
 }
@@ -104,7 +105,7 @@ fn a_sleeper_gets_all_its_messages_behind_a_new_port_and_then_pingresp() {
         .wait(9_000)
         .send(PING)
         .gets(&[]);
-    world.at(2, 1).send(WAKE).gets(&[Pingresp]).at(1, 2).send(PING).gets(&[Pingresp]).calls(&[]);
+    world.at(2, 1).send(WAKE).gets(&[BYE]).at(1, 2).send(PING).gets(&[BYE]).calls(&[]);
     world.send(WAKE).gets(&[publish(2, AB, 0, b"0"), publish(0x22, AB, 1, b"1")]);
     world.send(WAKE).gets(&[publish(0xA2, AB, 1, b"1")]).send(puback(AB, 1, 0));
     world.calls(&[Call::Moved(peer(1, 2).address()), acked(AckKind::Puback, 1), Call::Ping]);
@@ -114,13 +115,29 @@ fn a_sleeper_gets_all_its_messages_behind_a_new_port_and_then_pingresp() {
         .event(Event::Pong)
         .gets(&[publish(0x22, AB, 2, b"2")]);
     world.calls(&[acked(AckKind::Puback, 2), Call::Ping]).event(Event::Pong).gets(&[Pingresp]);
-    world.wait(9_000).send(WAKE).event(Event::Pong).gets(&[Pingresp]).wait(9_999).calls(&[Call::Ping]);
+    world.wait(9_000).send(WAKE).event(Event::Pong).gets(&[Pingresp]).wait(14_999).calls(&[Call::Ping]);
     world
         .deliver("ab", 0, 0, b"")
         .wait(1)
         .calls(&[dropped("ab", Loss::Expired), Call::Close(End::Overslept)])
         .gets(&[]);
     World::connected().send(sleep(0)).gets(&[BYE]).calls(&[Call::Close(End::Overslept)]);
+}
+
+#[test]
+fn a_sleeper_may_be_late_by_half_of_a_short_sleep_and_a_tenth_of_a_long_one() {
+    for (seconds, limit_ms) in [(4, 6_000), (60, 90_000), (61, 67_100), (u16::MAX, 72_088_500)] {
+        let mut world = World::connected();
+        world.send(sleep(seconds)).wait(limit_ms - 1).send(WAKE).event(Event::Pong).gets(&[BYE, Pingresp]);
+        world.wait(limit_ms - 1).calls(&[Call::Ping]).wait(1).calls(&[Call::Close(End::Overslept)]);
+    }
+}
+
+#[test]
+fn an_unknown_topic_id_gets_its_return_code_with_qos_0_too() {
+    let mut world = World::with(Sn { enable_qos3: true, ..Sn::default() });
+    world.send(connect("dev", 0)).admit().gets(&[ACCEPTED]);
+    world.send(publish(0, 9, 0, b"x")).send(publish(0x61, 9, 0, b"x")).gets(&[puback(9, 0, 2)]).calls(&[]);
 }
 
 #[test]

@@ -19,6 +19,7 @@ fn topics_get_ids_and_are_checked_when_they_are_used() {
     {
         world
             .send(publish(kind, topic_id, 0, b""))
+            .gets(Some(puback(topic_id, 0, code)).filter(|_| code == 2).as_slice())
             .send(publish(0x40 | kind, topic_id, 1, b""))
             .gets(&[puback(topic_id, 1, code)]);
     }

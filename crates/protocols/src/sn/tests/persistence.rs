@@ -44,7 +44,11 @@ fn node(record: Record, is_complete: bool) -> (World, Receiver<Record>) {
 }
 
 fn resume(world: &mut World) -> &mut World {
-    world.send(connect("dev", 0)).verdict(Event::Connected { session_present: true, assigned_id: None })
+    world.send(connect("dev", 0)).verdict(Event::Connected {
+        session_present: true,
+        assigned_id: None,
+        mountpoint: "",
+    })
 }
 
 /// Registers `own` as 3, and subscribes `one` as 4 and `two` as 5.
@@ -102,4 +106,43 @@ fn an_old_id_gets_no_other_topic_unless_the_device_asks_for_a_clean_session() {
         let (_, last) = resume(&mut world).send(register(0, 1, "new")).wait(2).fx.sent.pop().unwrap();
         assert!(matches!(Packet::decode(&last), Some(Regack { topic_id: 4_099.., code: 0, .. })), "{last:?}");
     }
+}
+
+const WAKE: Packet<'_> = Pingreq { client_id: b"dev" };
+
+fn verdict(session_present: bool) -> Event<'static> {
+    Event::Connected { session_present, assigned_id: None, mountpoint: "" }
+}
+
+/// The record of [`first_session`], after a sleep of 100 s with a will.
+fn slept() -> Record {
+    let (mut world, written) = node(first_session(), true);
+    resume(&mut world).send(WillTopicUpd { flags: Some(Flags(0)), topic: b"gone" });
+    world.send(WillMsgUpd { payload: b"1" }).fx.sent.clear();
+    world.send(sleep(100)).gets(&[]).wait(2).gets(&[BYE]);
+    let record = written.try_iter().last().unwrap();
+    world.send(sleep(100)).send(sleep(50)).gets(&[BYE, BYE]);
+    assert!(written.try_recv().is_err(), "a similar sleep is not written");
+    record
+}
+
+#[test]
+fn a_sleeper_wakes_up_at_another_node_with_its_ids_its_will_and_its_duration() {
+    let (mut world, _written) = node(slept(), true);
+    world.send(WAKE).send(WAKE).gets(&[]);
+    let gone = Some(("gone".to_owned(), b"1".to_vec()));
+    assert!(
+        matches!(&world.fx.calls[..], [(_, Call::Open { is_persistent: true, will, .. })] if *will == gone)
+    );
+    world.verdict(verdict(true)).deliver("one", 1, 7, b"x").gets(&[publish(0x20, 4, 7, b"x")]);
+    world.send(puback(4, 7, 0)).event(Event::Pong).event(Event::Pong).gets(&[Pingresp]).fx.calls.clear();
+    world.wait(109_999).calls(&[]).wait(1).calls(&[Call::Close(End::Overslept)]);
+}
+
+#[test]
+fn a_sleeper_without_a_session_is_told_so() {
+    node(first_session(), true).0.send(WAKE).gets(&[BYE]).calls(&[]);
+    let (mut world, _written) = node(slept(), true);
+    world.send(WAKE).verdict(verdict(false)).gets(&[BYE]).calls(&[Call::Close(End::Unwanted)]);
+    world.send(WAKE).verdict(Event::Ended(Reason::ClientIdNotValid)).gets(&[BYE]);
 }

@@ -113,8 +113,14 @@ impl World {
                 Call::Open { password: Some(password), .. } if password == b"wrong" => {
                     self.event(session, Event::Ended(Reason::BadUserNameOrPassword))
                 }
-                Call::Open { .. } => {
-                    self.event(session, Event::Connected { session_present: false, assigned_id: None })
+                // A back end gives each tenant a mount point.
+                Call::Open { username, .. } => {
+                    let mountpoint =
+                        username.as_deref().filter(|name| name.starts_with("tenant")).unwrap_or_default();
+                    self.event(
+                        session,
+                        Event::Connected { session_present: false, assigned_id: None, mountpoint },
+                    )
                 }
                 Call::Publish { packet_id, topic, payload, .. } => {
                     self.event(session, verdict(packet_id, &topic));

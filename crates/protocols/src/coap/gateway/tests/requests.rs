@@ -156,12 +156,25 @@ fn a_delete_takes_along_only_topics_that_the_acl_allows() {
 #[test]
 fn values_have_a_limit_for_each_client_and_follow_mount_points() {
     let mut world = World::new();
-    world.fx.zone.mountpoint = Some("%u/".into());
     assert!((0..300).any(|number| world.code(put(&format!("ps/{number}"), &[0; 60_000])) == UNAVAILABLE));
     assert_eq!(world.code(put("ps/0?c=e&u=tenant", b"1")), CREATED);
     world.wait(60_000);
     assert_eq!(world.code(put("ps/new", b"1")), CREATED);
     assert_eq!(world.code(put("ps/0?c=e&u=tenant", b"1")), CHANGED);
+    assert_eq!(world.code(put("ps/0?c=f&u=tenant", b"1")), CHANGED);
+    assert_eq!(world.code(put("ps/0?c=e&u=tenant-2", b"1")), CREATED);
+}
+
+#[test]
+fn a_client_with_a_mount_point_and_no_password_logs_in_anew_at_another_ip_address() {
+    for (query, logins) in [("c=e&u=tenant", 2), ("c=e&u=tenant&p=x", 1), ("c=e&u=plain", 1)] {
+        let mut world = World::new();
+        for (host, port) in [(1, 1), (1, 2), (2, 1)] {
+            world.peer = Peer::plain(([10, 0, 0, host], port).into(), 0);
+            assert_eq!(world.code(put(&format!("mqtt/t?{query}"), b"1")), CHANGED);
+        }
+        assert_eq!(world.fx.open.len(), logins, "{query}");
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use mqtt::{Properties, Property, Reason, Version};
 use super::super::packets::{conn_info, q};
 use super::LIMIT_MS;
 use super::world::SharedWorld;
-use crate::ConnId;
+use crate::{ConnId, Gateway};
 
 /// A packet that a client has got.
 #[derive(Clone, Debug, PartialEq)]
@@ -372,6 +372,8 @@ pub struct Connect {
     zone: Zone,
     version: Version,
     clean_start: bool,
+    username: Option<&'static str>,
+    gateway: Option<Gateway>,
     keep_alive: u16,
     properties: Vec<u8>,
     /// Topic and payload.
@@ -392,6 +394,8 @@ impl Connect {
             zone,
             version,
             clean_start,
+            username: None,
+            gateway: None,
             keep_alive,
             properties,
             will,
@@ -413,6 +417,14 @@ impl Connect {
     /// The same, and the session outlives the connection by so many seconds.
     pub fn expiry(self, secs: u32) -> Connect {
         self.property(Property::SessionExpiry(secs)).keep()
+    }
+
+    pub fn user(self, name: &'static str) -> Connect {
+        Connect { username: Some(name), ..self }
+    }
+
+    pub fn gateway(self, kind: config::gateways::Kind) -> Connect {
+        Connect { gateway: Some(Gateway::new(kind, 2)), ..self }
     }
 
     pub fn keep_alive(self, secs: u16) -> Connect {
@@ -483,7 +495,7 @@ impl Connect {
             clean_start: self.clean_start,
             keep_alive: self.keep_alive,
             client_id: &id,
-            username: None,
+            username: self.username,
             password: None,
             will,
             properties: Properties::trusted(&self.properties),
@@ -492,7 +504,11 @@ impl Connect {
         let mut bytes = Vec::new();
         packet::Packet::Connect(connect).encode(version, &mut bytes);
         let conn = world.change(|world| {
-            let conn = world.sockets.open(world.harness.home(node, &id), version, conn_info(&id, zone, None));
+            let conn = world.sockets.open(
+                world.harness.home(node, &id),
+                version,
+                conn_info(&id, zone, self.gateway),
+            );
             world.sockets.send(conn, &bytes);
             conn
         });

@@ -1,0 +1,220 @@
+//! Clients that want the client id of another owner's session.
+
+use config::gateways::Kind;
+use config::{SessionDurability, SessionOwner};
+use mqtt::{Now, Reason};
+
+use super::harness::nodes::{Client, Cluster, Connect, Node, SILENT_MS};
+use super::harness::{ConnectOptions, Harness, PERSISTENT, V5};
+use crate::Gateway;
+use crate::migration::HandoffMessage;
+
+const REFUSED: Reason = Reason::ClientIdNotValid;
+const DURABILITIES: [SessionDurability; 3] =
+    [SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum];
+
+fn cluster(count: usize, durability: SessionDurability, owner: SessionOwner) -> Cluster {
+    Cluster::with(count, |config| {
+        if durability != SessionDurability::Quorum {
+            config.in_memory();
+        }
+        (config.zone.session_durability, config.settings.session_owner) = (durability, owner);
+        config.alone_after_ms = None;
+    })
+}
+
+fn owner(node: &Node) -> Connect {
+    node.connect("id").user("shop").expiry(600)
+}
+
+/// Leaves the session `id` with the message `kept`.
+fn leave_session(nodes: &Cluster, login: Connect, topic: &str) {
+    let mut client = login.open();
+    client.subscribe("t", 1);
+    client.close();
+    nodes.wait(100);
+    nodes[0].client("publisher").publish(topic, "kept", 1);
+}
+
+#[track_caller]
+fn finds_its_message(login: Connect) -> Client {
+    let mut client = login.open();
+    assert!(client.is_present);
+    assert_eq!(client.message().text, "kept");
+    client
+}
+
+#[track_caller]
+fn refuses_strangers(nodes: &Cluster, setting: SessionOwner) {
+    for node in nodes.iter() {
+        for kind in Kind::ALL {
+            assert_eq!(node.connect("id").gateway(kind).answer(), REFUSED);
+            assert_eq!(node.connect("id").gateway(kind).user("shop").expiry(9).answer(), REFUSED);
+        }
+        if setting == SessionOwner::Username {
+            assert_eq!(node.connect("id").answer(), REFUSED);
+            assert_eq!(node.connect("id").user("thief").expiry(9).will("t", "will").answer(), REFUSED);
+        }
+    }
+}
+
+#[test]
+fn a_stranger_leaves_a_session_and_its_connection_untouched_on_every_node() {
+    for durability in DURABILITIES {
+        for setting in [SessionOwner::Any, SessionOwner::Username] {
+            let nodes = cluster(3, durability, setting);
+            leave_session(&nodes, owner(&nodes[0]), "t");
+            refuses_strangers(&nodes, setting);
+            nodes.wait(90_000);
+            let mut client = finds_its_message(owner(&nodes[1]));
+            refuses_strangers(&nodes, setting);
+            nodes[2].client("publisher").publish("t", "live", 1);
+            assert_eq!(client.message().text, "live");
+
+            let mut clean = nodes[2].connect("id").user("shop").open();
+            assert_eq!(client.ended(), Some(Reason::SessionTakenOver));
+            nodes.wait(100);
+            refuses_strangers(&nodes, setting);
+            clean.ping();
+            clean.close();
+            nodes.wait(100);
+            nodes[0].connect("id").gateway(Kind::Lwm2m).open();
+        }
+    }
+}
+
+#[test]
+fn a_device_replaces_and_resumes_its_own_session_and_any_client_of_mqtt_may_take_it() {
+    for durability in DURABILITIES {
+        let nodes = cluster(3, durability, SessionOwner::Any);
+        let device = |n: usize| nodes[n].connect("id").gateway(Kind::Sn).user("sn");
+        leave_session(&nodes, device(0).expiry(600), "t");
+        assert_eq!(device(1).user("other").answer(), REFUSED);
+        assert_eq!(device(1).gateway(Kind::Coap).answer(), REFUSED);
+        let mut last = finds_its_message(device(1).expiry(600));
+        for next in [device(1), device(2), nodes[0].connect("id")] {
+            let next = next.open();
+            assert_eq!(std::mem::replace(&mut last, next).ended(), Some(Reason::SessionTakenOver));
+        }
+    }
+}
+
+#[test]
+fn a_session_keeps_its_owner_through_a_restart_and_the_loss_of_its_node() {
+    for durability in [SessionDurability::Local, SessionDurability::Quorum] {
+        let nodes = cluster(3, durability, SessionOwner::Username);
+        leave_session(&nodes, owner(&nodes[2]), "t");
+        nodes[2].kill();
+        nodes.wait(2 * SILENT_MS);
+        // Nobody knows the owner of a `local` session while its node is down.
+        let stranger = nodes[0].connect("id").gateway(Kind::Lwm2m);
+        let admitted = match durability {
+            SessionDurability::Local => Some(stranger.open()),
+            _ => {
+                assert_eq!(stranger.answer(), REFUSED);
+                None
+            }
+        };
+        nodes[2].start();
+        admitted.into_iter().for_each(|mut client| _ = client.ended());
+        nodes.wait(90_000);
+        refuses_strangers(&nodes, SessionOwner::Username);
+        finds_its_message(owner(&nodes[1]));
+    }
+}
+
+#[test]
+fn a_session_outlives_a_stranger_behind_a_split() {
+    for (is_persistent, stays) in [(false, false), (false, true), (true, true)] {
+        let nodes = cluster(2, SessionDurability::Memory, SessionOwner::Username);
+        leave_session(&nodes, owner(&nodes[0]), "t");
+        nodes.cut(&[1]);
+        nodes.wait(2 * SILENT_MS);
+        let thief = nodes[1].connect("id").user("thief");
+        let mut thief = if is_persistent { thief.expiry(600) } else { thief }.open();
+        thief.subscribe("t", 1);
+        let thief = if stays {
+            Some(thief)
+        } else {
+            thief.close();
+            None
+        };
+        nodes.wait(100);
+        nodes.heal();
+        nodes.wait(90_000);
+        if let Some(mut thief) = thief {
+            assert_eq!(thief.message_within(1), None);
+        }
+        refuses_strangers(&nodes, SessionOwner::Username);
+        finds_its_message(owner(&nodes[1]));
+    }
+}
+
+#[test]
+fn the_raft_log_refuses_a_stranger_whose_replica_has_not_seen_the_session() {
+    let nodes = cluster(3, SessionDurability::Quorum, SessionOwner::Username);
+    nodes.cut(&[2]);
+    nodes.wait(2 * SILENT_MS);
+    leave_session(&nodes, owner(&nodes[0]), "t");
+    let thief = nodes[2].connect("id").user("thief").expiry(600);
+    let mut thief =
+        thief.zone(|zone| zone.session_quorum_wait = Some(std::time::Duration::from_secs(25))).send();
+    nodes.wait(100);
+    nodes.heal();
+    assert_eq!(thief.packet(), super::harness::nodes::Packet::Connack { is_present: false, reason: REFUSED });
+    finds_its_message(owner(&nodes[2]));
+}
+
+#[test]
+fn a_client_never_resumes_the_session_of_another_mount_point() {
+    for durability in DURABILITIES {
+        for n in [0, 1] {
+            let nodes = cluster(2, durability, SessionOwner::Any);
+            let tenant =
+                |n: usize, user| owner(&nodes[n]).user(user).zone(|it| it.mountpoint = Some("%u/".into()));
+            leave_session(&nodes, tenant(0, "acme"), "acme/t");
+            finds_its_message(tenant(n, "acme")).close();
+            leave_session(&nodes, tenant(0, "acme"), "acme/t");
+            let mut other = tenant(n, "bolt").open();
+            nodes[0].client("publisher").publish("acme/t", "live", 1);
+            assert_eq!((other.is_present, other.message_within(1_000)), (false, None));
+        }
+    }
+}
+
+fn device() -> ConnectOptions<'static> {
+    ConnectOptions { gateway: Some(Gateway::new(Kind::Lwm2m, 0)), ..V5 }
+}
+
+#[test]
+fn a_check_ends_with_its_connection_its_time_or_the_stop() {
+    let mut harness = Harness::new(2, 1);
+    harness.connect(0, "id", PERSISTENT);
+    harness.cut = true;
+    let [closed, late] = [(); 2].map(|()| harness.connect_only(1, "id", device()));
+    harness.lose(closed);
+    harness.wait(15_000);
+    assert_eq!(harness.got(closed), [""; 0]);
+    assert_eq!(harness.got(late), ["CONNACK server_unavailable"]);
+    let stopped = harness.connect_only(1, "id", device());
+    let m = &mut harness.machines[1];
+    m.shard.drain(Now(harness.now), &mut m.driver);
+    assert_eq!(harness.got(stopped), ["CONNACK server_unavailable"]);
+}
+
+#[test]
+fn an_earlier_release_takes_the_query_for_an_outdated_request_and_its_answer_admits() {
+    let mut harness = Harness::new(2, 1);
+    let first = harness.connect(0, "id", V5);
+    let query = HandoffMessage::AskAs { discard: false, stamp: Default::default(), claimant: b"names" };
+    let old = HandoffMessage::Ask { discard: false, stamp: Default::default() }.encode("id", 1);
+    assert!(query.encode("id", 1).starts_with(&old));
+
+    let second = harness.connect_only(1, "id", device());
+    let (from, now) = (harness.destination(1, 0), Now(harness.now));
+    let m = &mut harness.machines[1];
+    m.shard.receive_handoff(from, &HandoffMessage::Give(None).encode("id", 1), now, &mut m.driver);
+    harness.settle();
+    assert_eq!(harness.got(second), ["CONNACK success"]);
+    assert!(harness.closed(first).is_some());
+}

@@ -1,0 +1,83 @@
+//! The messages of a persistent session that come before the client has subscribed again (ADR 0070). A client discards a MESSAGE
+//! for a subscription that it does not know. The broker keeps those with QoS 1 in flight meanwhile.
+
+use std::collections::VecDeque;
+
+use mqtt::packet::Publish;
+use mqtt::{Now, Properties, QoS};
+
+/// Bytes from which on the connection takes nothing more from the broker.
+const BYTES_MAX: usize = 16 << 20;
+/// Milliseconds for which parked messages may hold up all others.
+const STALL_MS: u64 = 30_000;
+
+#[derive(Default)]
+pub(super) struct Parked {
+    messages: VecDeque<ParkedMessage>,
+    bytes: usize,
+    in_flight: usize,
+    give_up_at: Option<Now>,
+}
+
+pub(super) struct ParkedMessage {
+    /// Its subscription identifier.
+    identifier: u32,
+    head: Publish<'static>,
+    topic: Box<str>,
+    properties: Box<[u8]>,
+    payload: Box<[u8]>,
+}
+
+impl ParkedMessage {
+    pub fn view(&self) -> Publish<'_> {
+        let properties = Properties::trusted(&self.properties);
+        Publish { topic: &self.topic, properties, payload: &self.payload, ..self.head }
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<ParkedMessage>() + self.topic.len() + self.properties.len() + self.payload.len()
+    }
+}
+
+impl Parked {
+    /// `window`: the messages that the broker has in flight at most.
+    pub fn add(&mut self, identifier: u32, publish: &Publish<'_>, window: usize, now: Now) {
+        let Publish { dup, qos, retain, topic, packet_id, properties, payload } = *publish;
+        let head =
+            Publish { dup, qos, retain, topic: "", packet_id, properties: Properties::NONE, payload: &[] };
+        let (topic, properties, payload) = (topic.into(), properties.raw().into(), payload.into());
+        self.push(ParkedMessage { identifier, head, topic, properties, payload });
+        if self.is_full() || self.in_flight >= window {
+            self.give_up_at.get_or_insert(now.plus(STALL_MS));
+        }
+    }
+
+    fn push(&mut self, message: ParkedMessage) {
+        self.bytes += message.bytes();
+        self.in_flight += usize::from(message.head.qos > QoS::AtMostOnce);
+        self.messages.push_back(message);
+    }
+
+    /// Takes the messages with these subscription identifiers, in their order.
+    pub fn take(&mut self, is_wanted: impl Fn(u32) -> bool) -> Vec<ParkedMessage> {
+        let (old, mut taken) = (std::mem::take(self), Vec::new());
+        for message in old.messages {
+            if is_wanted(message.identifier) { taken.push(message) } else { self.push(message) }
+        }
+        self.give_up_at = old.give_up_at.filter(|_| taken.is_empty() || self.is_full());
+        taken
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.bytes >= BYTES_MAX
+    }
+
+    /// The time at which the connection has to end, and the topic of the oldest message.
+    pub fn stall(&self) -> Option<(Now, &str)> {
+        Some((self.give_up_at?, &self.messages.front()?.topic))
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
