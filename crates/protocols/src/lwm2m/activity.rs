@@ -25,6 +25,8 @@ pub struct Activity {
     pub receipts: Receipts,
     /// The latest login with the same name. It inherits the queue if it takes over.
     pub successor: Option<SessionId>,
+    /// The mount point of the registration whose queue it has inherited, until its own is known.
+    pub inherited_mount: Option<Box<str>>,
     pub inflight: Inflight,
     upload: Option<Box<Upload>>,
 }

@@ -71,7 +71,11 @@ impl Machine for Gateway {
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects) {
         let ack = |kind, packet_id| Request::Ack { kind, packet_id };
         match event {
-            Event::Connected { .. } => self.turn(session, now, fx, |_, turn| {
+            Event::Connected { mountpoint, .. } => self.turn(session, now, fx, |_, turn| {
+                match mountpoint {
+                    "" => turn.shared.mounts.remove(&session),
+                    _ => turn.shared.mounts.insert(session, mountpoint.into()),
+                };
                 let (packet_id, mut options) = (turn.new_packet_id(), SubscriptionOptions::default());
                 if turn.endpoint.contact == Contact::Restored {
                     // The device has run the retained commands when it registered.
@@ -383,7 +387,11 @@ impl Gateway {
             self.end(earlier, refusal(Reason::SessionTakenOver), now, fx);
         }
         self.devices.claim_name(session);
-        self.turn(session, now, fx, |_, turn| {
+        self.turn(session, now, fx, |activity, turn| {
+            let mount = turn.shared.mounts.get(&session).map_or("", |mount| mount);
+            if activity.inherited_mount.take().is_some_and(|earlier| *earlier != *mount) {
+                activity.queue.abandon(turn);
+            }
             turn.endpoint.phase = Phase::Admitted;
             turn.follow(&peer);
         });
@@ -402,7 +410,11 @@ impl Gateway {
         if old == new
             && let Some(queue) = self.activity(earlier).map(|activity| std::mem::take(&mut activity.queue))
         {
-            self.turn(heir, now, fx, |activity, _| activity.queue.inherit(queue));
+            let mount = self.shared.mounts.get(&earlier).cloned().unwrap_or_default();
+            self.turn(heir, now, fx, |activity, _| {
+                activity.inherited_mount = Some(mount);
+                activity.queue.inherit(queue);
+            });
         }
     }
 

@@ -222,6 +222,8 @@ pub enum Phase {
 
 /// The settings and tables that all devices use.
 pub struct Shared {
+    /// The mount points that the broker has given, for the sessions that have one. The next login with the same number replaces it.
+    pub mounts: Map<SessionId, Box<str>>,
     pub settings: Arc<Lwm2m>,
     pub objects: Arc<Objects>,
     pub topics: Topics,
@@ -243,6 +245,7 @@ impl Shared {
             topics: Topics::new(&settings),
             settings,
             objects,
+            mounts: Map::with_hasher(seed),
             random: Random::new(seed),
             duplicates: Duplicates::new(seed),
             registrations: Pool::new(seed),

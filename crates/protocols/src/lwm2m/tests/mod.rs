@@ -31,6 +31,8 @@ use crate::session::{End, Event, Loss, Request, SessionId};
 struct World {
     gateway: Gateway,
     fx: Recorder,
+    /// Of the next logins.
+    mountpoint: &'static str,
     now: Now,
     /// The sender of the next datagram.
     peer: Peer,
@@ -49,6 +51,7 @@ impl World {
         World {
             gateway: Gateway::new(Arc::new(settings), Arc::new(Objects::standard()), Seed([7; 16]), Now(0)),
             fx: Recorder::default(),
+            mountpoint: "",
             now: Now(1),
             peer: Peer::plain(([10, 0, 0, 1], 1000).into(), 0),
             message_id: 0,
@@ -106,7 +109,11 @@ impl World {
             match call {
                 Call::Open { .. } => self.event(
                     session,
-                    Event::Connected { session_present: false, assigned_id: None, mountpoint: "" },
+                    Event::Connected {
+                        session_present: false,
+                        assigned_id: None,
+                        mountpoint: self.mountpoint,
+                    },
                 ),
                 Call::Subscribe { packet_id, qos, .. } => {
                     self.session = session;

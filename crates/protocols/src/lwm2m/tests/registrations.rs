@@ -174,6 +174,21 @@ fn a_second_registration_ends_the_first_and_gets_its_queue() {
 }
 
 #[test]
+fn a_registration_under_another_mount_point_gets_no_commands_of_the_first() {
+    for is_end_reported in [false, true] {
+        let mut world = World::with_device("&b=UQ");
+        let [] = world.command("read", "/3");
+        (world.peer.port, world.mountpoint) = (2000, "other/");
+        let request = world.request(POST, "rd?ep=d&lwm2m=1.1&Q");
+        world.deliver(&request);
+        if is_end_reported {
+            world.event(SessionId(0), Event::Ended(Reason::SessionTakenOver));
+        }
+        assert_eq!(world.expect().map(|it| it.header.code), [CREATED]);
+    }
+}
+
+#[test]
 fn a_refused_registration_leaves_the_first_alone() {
     let mut world = World::with_device("&b=UQ");
     let [] = world.command("read", "/3");
