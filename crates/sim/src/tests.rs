@@ -128,10 +128,11 @@ fn seeds_of_small_clusters_that_once_failed_pass() {
 
 /// The faults, in this order: a request that a node dropped as it had cleaned its sender away; the import of a history that had only
 /// waiting proposals; a copy of a will that outlived its connection in a merge, lost or late; an import that dated a will too late;
-/// a CONNECT that gave way to an earlier one; a late takeover that dated a will too late; a host that was listed under two identities.
+/// a CONNECT that gave way to an earlier one; a late takeover that dated a will too late; a host that was listed under two identities;
+/// a false will of a client that had reconnected behind a split; a request for a session that overtook its claim.
 #[test]
 fn seeds_with_rare_coincidences_pass() {
-    let offsets = [4_762, 5_653, 16_084, 9_496, 7_855, 16_015, 14_149, 17_494, 19_079];
+    let offsets = [4_762, 5_653, 16_084, 9_496, 7_855, 16_015, 14_149, 17_494, 19_079, 22_300, 22_502];
     let runs = offsets.map(|n| quorum_runs(QUORUM_SMALL + n, 1, CHAOS)[0]);
     assert!(runs.iter().all(|counts| counts.faults > 0 && counts.acknowledged > 0));
 }

@@ -274,6 +274,8 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        // After a split the request may come before the claim of its connection.
+        self.reconcile_wills(request.from, client, request.stamp, fx);
         self.displace(slot, if request.discard { Cause::Discarded } else { Cause::TakenOver }, now, fx);
         match self.clients.find(client) {
             Some(slot) if request.discard => {

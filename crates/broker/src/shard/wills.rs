@@ -309,7 +309,10 @@ impl Shard {
         let message = whole.view();
         // A peer that this process has never reached does not count as cut off.
         if self.registry.is_cut() || is_presumed {
-            self.registry.note_will(message.publisher, is_presumed);
+            // The Raft log ends only the connection that it has lost. A later value may be that of another one.
+            let is_later = |known: Stamp| matches!(will.end, End::Silent(_)) && !will.end.may_follow(known);
+            let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
+            self.registry.note_will(message.publisher, is_presumed && !has_later_value);
         }
         if let Ok(client) = str::from_utf8(message.publisher)
             && let Some((peer, claim)) = self.registry.owner(client).filter(|_| self.outbox.is_alone)
