@@ -16,7 +16,7 @@
 //! | [`PublicationMarks`] | how far the publications of each shard have come | `dispatch`, `forward`, `burst` |
 //! | [`SessionLog`] | what the session log on disk says about sessions | `storing` |
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
-//! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
+//! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `give`, `merge`, `deliver` |
 //! | [`Pushes`] | sessions that this node offers to others | `push` |
 //! | [`OwnerChecks`] | connections that wait to learn who owns their client id | `ownership` |
 //! | [`HeldWills`] | wills of evicted clients that may come back, if the Raft log does not keep them | `wills` |
@@ -40,6 +40,7 @@ mod features;
 mod fetch;
 mod forward;
 mod gateway;
+mod give;
 mod handoff;
 mod in_place;
 mod merge;
