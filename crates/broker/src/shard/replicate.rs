@@ -38,17 +38,7 @@ impl Shard {
     pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
         for notice in notices.0 {
             match notice {
-                Notice::Mode(mode) => {
-                    match (self.outbox.is_ready(), mode == Mode::Ready) {
-                        (true, false) => self.outbox.wills.outage = (now, None),
-                        (false, true) => self.outbox.wills.outage.1 = Some(now),
-                        _ => {}
-                    }
-                    (self.outbox.mode, self.outbox.disturbed_at) = (mode, now);
-                    if self.outbox.wills.started == Default::default() {
-                        (self.outbox.wills.started, self.outbox.wills.outage.0) = (fx.stamp(), now);
-                    }
-                }
+                Notice::Mode(mode) => self.change_mode(mode, now, fx),
                 Notice::History { has_rules_3, is_alone } => {
                     (self.outbox.has_rules_3, self.outbox.is_alone) = (has_rules_3, is_alone)
                 }
@@ -137,6 +127,18 @@ impl Shard {
         }
         self.feed_touched(fx);
         self.answer_pings(now, fx);
+    }
+
+    fn change_mode(&mut self, mode: Mode, now: Now, fx: &mut impl Effects) {
+        match (self.outbox.is_ready(), mode == Mode::Ready) {
+            (true, false) => self.outbox.wills.outage = (now, None),
+            (false, true) => self.outbox.wills.outage.1 = Some(now),
+            _ => {}
+        }
+        (self.outbox.mode, self.outbox.disturbed_at) = (mode, now);
+        if self.outbox.wills.started == Default::default() {
+            (self.outbox.wills.started, self.outbox.wills.outage.0) = (fx.stamp(), now);
+        }
     }
 
     /// Publishes messages of [`Shard::rewrite_all`]. Returns the batch that brings some of them to the Raft log, if any.
