@@ -45,7 +45,7 @@ fn rules(text: &str) -> Result<RuleFile, Vec<String>> {
         match rule(term) {
             Ok(rule) => {
                 let doubts = rule.topics.iter().filter_map(doubt).chain(loose_form(term));
-                let doubts = doubts.chain(never_applies(&rule, &rules));
+                let doubts = doubts.chain(literal_name(&rule.clients)).chain(never_applies(&rule, &rules));
                 warnings.extend(doubts.map(|doubt| format!("line {line}: {doubt}")));
                 rules.push(rule);
                 sources.push(format!("line {line}: {term}"));
@@ -213,7 +213,16 @@ fn never_applies(rule: &Rule, earlier: &[Rule]) -> Option<String> {
     if rule.topics.is_empty() {
         return Some("the list of topics is empty, so the rule never applies".to_owned());
     }
-    let last = earlier.iter().find(|it| it.clients == ClientMatcher::All && it.topics == [Topics::All])?;
+    // The filter `#` leaves out the topics that begin with `$`.
+    let is_plain =
+        |topics: &Topics| matches!(topics, Topics::Filter(it) | Topics::Exact(it) if !it.starts_with('$'));
+    let covers = |it: &Rule| {
+        let has_wildcard = it.topics.iter().any(|topics| matches!(topics, Topics::Filter(it) if it == "#"));
+        let is_for_all = [Operations::Both, rule.operations].contains(&it.operations)
+            && it.conditions == Conditions::default();
+        it.topics == [Topics::All] || (has_wildcard && is_for_all && rule.topics.iter().all(is_plain))
+    };
+    let last = earlier.iter().find(|it| it.clients == ClientMatcher::All && covers(it))?;
     let word = if last.verdict == Verdict::Allow { "allow" } else { "deny" };
     (last.verdict != rule.verdict)
         .then(|| format!("the rule never applies, as {{{word}, all}} comes first. Move it above that rule"))
@@ -224,6 +233,16 @@ fn doubt(topics: &Topics) -> Option<String> {
     const PLACEHOLDERS: [&str; 4] = ["%c", "%u", "${clientid}", "${username}"];
     let has_placeholder = |text: &str| ["${", "%c", "%u"].iter().any(|start| text.contains(start));
     let filter = match topics {
+        Topics::Filter(text) | Topics::Exact(text)
+            if text.starts_with("$share/") || text.starts_with("$queue/") =>
+        {
+            return Some(format!(
+                "\"{text}\" matches no shared subscription: name its filter without the prefix and the group"
+            ));
+        }
+        Topics::Exact(text) if text.starts_with(' ') => {
+            return Some(format!("\"{text}\" means a topic that begins with a space: eq takes only one"));
+        }
         Topics::Filter(filter) => filter,
         Topics::Exact(text) if has_placeholder(text) => {
             return Some(format!("\"{text}\" means the text itself: placeholders do not work behind eq"));
@@ -243,6 +262,17 @@ fn doubt(topics: &Topics) -> Option<String> {
         }
         _ => None,
     })
+}
+
+/// Returns a warning if the name of a user or a client looks like a placeholder.
+fn literal_name(clients: &ClientMatcher) -> Option<String> {
+    match clients {
+        ClientMatcher::Client(name) | ClientMatcher::User(name) => (name.contains("${")
+            || ["%c", "%u"].contains(&name.as_str()))
+        .then(|| format!("\"{name}\" means the text itself: placeholders work only in topics")),
+        ClientMatcher::And(all) | ClientMatcher::Or(all) => all.iter().find_map(literal_name),
+        ClientMatcher::All | ClientMatcher::Network(..) => None,
+    }
 }
 
 fn atom(term: &Term) -> Option<&str> {
@@ -359,6 +389,10 @@ mod tests {
             assert_eq!(warned(topic), "", "{topic}");
         }
         assert!(warned("a/b#").contains("a wildcard must be a whole level"));
+        assert!(warned("$share/g/a").contains("matches no shared subscription"));
+        assert!(warned("eq  a").contains("begins with a space"));
+        let by_name = rules("{deny, {'or', [{user, \"${username}\"}]}}.").unwrap().warnings.concat();
+        assert!(by_name.contains("placeholders work only in topics"), "{by_name}");
     }
 
     #[test]
@@ -366,6 +400,12 @@ mod tests {
         let warned = |text: &str| rules(text).unwrap().warnings.concat();
         let late = warned("{allow, all}.\n{deny, all, publish, [\"a\"]}.");
         assert!(late.starts_with("line 2: the rule never applies, as {allow, all} comes first"), "{late}");
+        let behind = |rule: &str| warned(&format!("{{allow, all, publish, [\"#\"]}}.\n{rule}"));
+        assert!(behind("{deny, all, publish, [\"a\"]}.").contains("the rule never applies"));
+        assert_eq!(
+            behind("{deny, all, pubsub, [\"a\"]}.\n{deny, all, publish, [\"$SYS/#\"]}.\n{deny, all}."),
+            ""
+        );
         assert!(warned("{deny, all, publish, []}.").contains("the list of topics is empty"));
         assert_eq!(warned("{allow, {user, \"a\"}}.\n{deny, all}.\n{deny, all}."), "");
     }

@@ -12,10 +12,13 @@ use crate::replicated::request::Facts;
 /// The names of a session's latest connection. Every release has stored them with the session.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Owner<'a> {
-    /// The first word of the listener's id.
-    protocol: &'a str,
+    listener: &'a str,
     username: Option<&'a str>,
     mount: &'a str,
+    /// The login has brought the mount point, not the zone. A stored session does not know that.
+    is_mount_granted: bool,
+    /// The client of a gateway has proved the user name by a password.
+    has_own_password: bool,
 }
 
 /// The sessions that a client may resume or end. It is part of the Raft log, so new variants go to the end.
@@ -63,22 +66,34 @@ impl Restriction {
 }
 
 impl<'a> Owner<'a> {
-    fn new(listener: &'a str, username: Option<&'a str>, mount: &'a str) -> Owner<'a> {
-        let protocol = listener.split_once(':').map_or(listener, |(word, _)| word);
-        Owner { protocol, username: username.filter(|name| !name.is_empty()), mount }
-    }
-
-    pub fn of_login(listener: &'a Endpoint, names: Option<&'a Names>) -> Owner<'a> {
-        let mount = names.and_then(|names| names.mount.as_deref()).unwrap_or_default();
-        Owner::new(&listener.id, names.and_then(|names| names.username.as_deref()), mount)
+    pub fn of_login(listener: &'a Endpoint, names: Option<&'a Names>, grant: Option<&Grant>) -> Owner<'a> {
+        Owner {
+            listener: &listener.id,
+            username: names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty()),
+            mount: names.and_then(|names| names.mount.as_deref()).unwrap_or_default(),
+            is_mount_granted: grant.is_some_and(|grant| grant.mountpoint.is_some()),
+            has_own_password: grant.is_some_and(|grant| grant.has_own_password),
+        }
     }
 
     pub fn of_client(client: &'a Client) -> Owner<'a> {
-        Owner::of_login(&client.info.listener, client.names.as_deref())
+        Owner::of_login(&client.info.listener, client.names.as_deref(), client.subject().grant)
     }
 
     pub fn of_facts(facts: &Facts<'a>) -> Owner<'a> {
-        Owner::new(facts.listener, facts.username, facts.mount)
+        Owner {
+            listener: facts.listener,
+            username: facts.username.filter(|name| !name.is_empty()),
+            mount: facts.mount,
+            is_mount_granted: false,
+            // The client of a gateway has a stricter restriction without one.
+            has_own_password: facts.restriction == Restriction::SameUser,
+        }
+    }
+
+    /// The first word of the listener's id.
+    fn protocol(&self) -> &'a str {
+        self.listener.split_once(':').map_or(self.listener, |(word, _)| word)
     }
 }
 
@@ -94,19 +109,22 @@ impl<'a> Claimant<'a> {
 
     pub fn admission(&self, owner: Owner<'_>) -> Admission {
         let Claimant { names, restriction, .. } = *self;
-        let is_foreign = match restriction {
-            Restriction::None => false,
-            Restriction::SameUser => names.username != owner.username,
-            Restriction::SameUserAndProtocol => {
-                (names.username, names.protocol) != (owner.username, owner.protocol)
+        // The same user at the same listener is the same tenant, also after an operator has changed the mount point of the zone.
+        let is_same_tenant = names.mount.is_empty()
+            || names.mount == owner.mount
+            || (!names.is_mount_granted
+                && (names.listener, names.username) == (owner.listener, owner.username));
+        let is_same_user = is_same_tenant && names.username == owner.username;
+        match restriction {
+            Restriction::None if is_same_tenant => Admission::Admit,
+            Restriction::None => Admission::BeginAnew,
+            Restriction::SameUser if is_same_user => Admission::Admit,
+            Restriction::SameUserAndProtocol
+                if is_same_user && names.protocol() == owner.protocol() && !owner.has_own_password =>
+            {
+                Admission::Admit
             }
-        };
-        if is_foreign {
-            Admission::Refuse
-        } else if !names.mount.is_empty() && names.mount != owner.mount {
-            Admission::BeginAnew
-        } else {
-            Admission::Admit
+            Restriction::SameUser | Restriction::SameUserAndProtocol => Admission::Refuse,
         }
     }
 
@@ -117,5 +135,45 @@ impl<'a> Claimant<'a> {
             consensus::codec::put(&mut bytes, self);
         }
         bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEVICE: Owner<'static> = Owner {
+        listener: "coap:udp",
+        username: Some("device"),
+        mount: "acme/",
+        is_mount_granted: false,
+        has_own_password: false,
+    };
+
+    fn admission(names: Owner<'_>, restriction: Restriction, owner: Owner<'_>) -> Admission {
+        Claimant::without_session(names, restriction).admission(owner)
+    }
+
+    #[test]
+    fn tenants_that_share_a_user_name_stay_apart() {
+        let granted = Owner { mount: "bolt/", is_mount_granted: true, ..DEVICE };
+        for tenant in [granted, Owner { mount: "bolt/", listener: "coap:dtls", ..DEVICE }] {
+            assert_eq!(admission(tenant, Restriction::None, DEVICE), Admission::BeginAnew);
+            assert_eq!(admission(tenant, Restriction::SameUser, DEVICE), Admission::Refuse);
+        }
+    }
+
+    #[test]
+    fn a_client_keeps_its_session_when_its_zone_gets_another_mount_point() {
+        for restriction in [Restriction::None, Restriction::SameUser, Restriction::SameUserAndProtocol] {
+            assert_eq!(admission(Owner { mount: "v2/", ..DEVICE }, restriction, DEVICE), Admission::Admit);
+        }
+    }
+
+    #[test]
+    fn a_user_name_without_its_password_takes_no_session_from_one_with_it() {
+        let verified = Owner { has_own_password: true, ..DEVICE };
+        assert_eq!(admission(DEVICE, Restriction::SameUserAndProtocol, verified), Admission::Refuse);
+        assert_eq!(admission(verified, Restriction::SameUser, DEVICE), Admission::Admit);
     }
 }

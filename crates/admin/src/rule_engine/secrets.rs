@@ -160,7 +160,9 @@ fn collect<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut 
         Value::Array(items) => items.iter_mut().for_each(|item| collect_item(&name, item, is_secret, found)),
         Value::String(text) => {
             let is_masked_file = name.ends_with(".file") && text == MASK;
-            let has_scheme = ["Bearer ", "Basic "].iter().any(|scheme| text.starts_with(scheme));
+            let has_scheme = text.split_once(' ').is_some_and(|(scheme, _)| {
+                ["bearer", "basic", "token", "apikey"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+            });
             // A file of certificates may have the key too.
             let is_key = text.contains("PRIVATE KEY-----");
             let mut parts = if is_secret

@@ -125,7 +125,7 @@ impl Shard {
     fn claimant_of_login<'a>(&self, pending: &'a PendingConn, names: Option<&'a Names>) -> Claimant<'a> {
         let info = &pending.info;
         let restriction = Restriction::of(&info.listener, info.grant.as_deref(), self.settings.session_owner);
-        Claimant::without_session(Owner::of_login(&info.listener, names), restriction)
+        Claimant::without_session(Owner::of_login(&info.listener, names, info.grant.as_deref()), restriction)
     }
 
     /// Takes the answer of a peer or of the replica.

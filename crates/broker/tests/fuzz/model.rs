@@ -87,8 +87,6 @@ struct Connection {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Session {
     line: Option<Connection>,
-    /// The mountpoint of its latest connection.
-    mount: String,
     expiry: u32,
     will: Option<(Message, u32)>,
     will_at: Option<u64>,
@@ -219,15 +217,12 @@ impl Model {
         if let Some(before) = self.id_at(at) {
             self.end(before, choices);
         }
-        let mount = self.rules.mounts[at].replace("%c", id);
-        let is_other_tenant = !mount.is_empty() && self.sessions.get(id).is_some_and(|s| s.mount != mount);
-        let begins_anew = options.clean || is_other_tenant;
         if self.sessions.get(id).is_some_and(|s| s.line.is_some()) {
             // [MQTT-3.1.4-3]
-            let cause = if begins_anew { "Discarded" } else { "TakenOver" };
+            let cause = if options.clean { "Discarded" } else { "TakenOver" };
             self.close(id, "session_taken_over", cause, choices);
         }
-        if begins_anew && self.sessions.contains_key(id) {
+        if options.clean && self.sessions.contains_key(id) {
             self.end_session(id, choices);
         }
         let now = self.now;
@@ -236,8 +231,8 @@ impl Model {
         let asked =
             if options.receive_max == 0 { usize::from(u16::MAX) } else { usize::from(options.receive_max) };
         let own = if rules.inflight_max == 0 { usize::MAX } else { usize::from(rules.inflight_max) };
+        let mount = rules.mounts[at].replace("%c", id);
         let session = self.sessions.entry(id).or_default();
-        session.mount.clone_from(&mount);
         session.line = Some(Connection {
             at,
             v5: options.v5,

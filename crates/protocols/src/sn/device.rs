@@ -138,6 +138,7 @@ impl Device {
 
     pub fn accept(&mut self, io: &mut Io<'_>) {
         (self.state, self.heard_at) = (State::Accepted, io.now);
+        self.topics.end_sleep(io);
         io.send(Packet::Connack { code: code::ACCEPTED });
         self.hurry();
     }

@@ -181,6 +181,14 @@ impl Topics {
         }
     }
 
+    /// The device is awake for good. After a crash, its next PINGREQ must not pass for that of a sleeper.
+    pub fn end_sleep(&mut self, io: &mut Io<'_>) {
+        if let Ok(index) = self.position(SLEEP_ID) {
+            self.bytes -= (ENTRY_BYTES + self.entries.remove(index).name.len()) as u32;
+            self.note_change(io);
+        }
+    }
+
     /// Returns a topic of at most this length whose id the device has.
     pub fn any_known(&self, bytes_max: usize) -> Option<(u16, &[u8])> {
         let fits = |entry: &&Entry| entry.marks & Mark::Known as u8 != 0 && entry.name.len() <= bytes_max;

@@ -21,11 +21,18 @@ const GUESS_BYTES: usize = 4 << 10;
 pub struct Trust {
     credit_bytes: u16,
     challenges: u8,
-    is_proved: bool,
+    proof: Proof,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Proof {
+    Given,
+    /// The wrong answers that the device may still give. With this limit, one device does not use up the guesses of its network.
+    Open(u8),
 }
 
 impl Trust {
-    pub const NEW: Trust = Trust { credit_bytes: 0, challenges: CHALLENGES_MAX, is_proved: false };
+    pub const NEW: Trust = Trust { credit_bytes: 0, challenges: CHALLENGES_MAX, proof: Proof::Open(16) };
 
     pub fn note_datagram(&mut self, bytes: usize) {
         let credit = usize::from(self.credit_bytes) + CREDIT_FACTOR * (HEADER_BYTES + bytes);
@@ -41,7 +48,7 @@ impl Trust {
 
 impl Io<'_> {
     pub fn is_proved(&self) -> bool {
-        self.trust.is_proved || !self.shared.settings.verify_address
+        self.trust.proof == Proof::Given || !self.shared.settings.verify_address
     }
 
     /// Pays for a datagram with a payload or a topic of this length. Returns false if it has to wait.
@@ -71,9 +78,12 @@ impl Io<'_> {
     /// Takes an answer to a challenge.
     pub fn judge(&mut self, is_right: bool) {
         let Some(peer) = self.peer.filter(|_| !self.is_proved()) else { return };
+        let Proof::Open(left @ 1..) = self.trust.proof else { return };
         if self.shared.guesses.spend(peer.ip, GUESS_BYTES, self.now) && is_right {
             self.shared.guesses.refund(peer.ip, GUESS_BYTES);
-            self.trust.is_proved = true;
+            self.trust.proof = Proof::Given;
+        } else if !is_right {
+            self.trust.proof = Proof::Open(left - 1);
         }
     }
 }

@@ -74,3 +74,14 @@ fn a_trusted_network_needs_no_proof() {
     let mut world = World::with(Sn { verify_address: false, ..Sn::default() });
     assert_eq!(world.send(connect("dev", 0)).admit().flood(600).take().1, 600);
 }
+
+#[test]
+fn wrong_answers_of_one_device_keep_no_neighbour_from_its_proof() {
+    let mut world = World::connected();
+    let (_, _, id) = world.flood(600).take();
+    (0..500).for_each(|_| _ = world.send(regack(0xFFFE, id ^ 1, 0)));
+    world.at(2, 1).send(connect("other", Flags::CLEAN)).admit().take();
+    let (_, _, id) = world.deliver("ab", 1, 1, &[7; 100]).take();
+    world.send(puback(AB, id, 0));
+    assert_eq!(world.flood(600).take().1, 600);
+}

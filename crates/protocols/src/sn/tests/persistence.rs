@@ -146,3 +146,11 @@ fn a_sleeper_without_a_session_is_told_so() {
     world.send(WAKE).verdict(verdict(false)).gets(&[BYE]).calls(&[Call::Close(End::Unwanted)]);
     world.send(WAKE).verdict(Event::Ended(Reason::ClientIdNotValid)).gets(&[BYE]);
 }
+
+#[test]
+fn a_device_that_has_connected_again_is_no_sleeper_after_a_crash() {
+    let (mut world, written) = node(slept(), true);
+    world.send(connect("dev", 0)).verdict(verdict(true)).wait(2);
+    let record = written.try_iter().last().expect("the end of the sleep is written");
+    node(record, true).0.send(WAKE).gets(&[BYE]).calls(&[]);
+}
