@@ -3,11 +3,13 @@
 
 use cluster::Stamp;
 use cluster::replica::SKEW_MAX;
+use std::collections::VecDeque;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use mqtt::Epoch;
 
 use crate::routes::Destination;
 use crate::shrink::remove_and_shrink;
@@ -15,6 +17,9 @@ use crate::split_table::SplitTable;
 
 /// Client ids in [`Registry::end_older_later`]. Beyond that older sessions live until they expire.
 const ENDED_MAX: usize = 100_000;
+
+/// Milliseconds for which a split or a stall may last before this node notices it.
+const UNNOTICED_MS: u64 = 5_000;
 
 /// The claim of a node that takes a session without its client. It is newer than the claim of the old node and has the same time, so each
 /// later connection of the client wins against it, whatever the clocks say.
@@ -44,6 +49,8 @@ pub struct Registry {
     /// The hashes of the client ids whose wills were published while a node is out of reach, and whether only the loss
     /// of their node was the cause.
     wills: HashMap<u64, bool, FixedState>,
+    /// The times and hashes of the latest other wills, the oldest first. They may turn out to be from a split.
+    recent_wills: VecDeque<(Epoch, u64)>,
     /// The last return of a node.
     reunited: Stamp,
 }
@@ -64,6 +71,7 @@ impl Registry {
             out_of_reach: Vec::new(),
             ended: HashMap::with_hasher(FixedState::with_seed(0)),
             wills: HashMap::with_hasher(FixedState::with_seed(seed)),
+            recent_wills: VecDeque::new(),
             reunited: Stamp::default(),
         }
     }
@@ -110,10 +118,18 @@ impl Registry {
 
     /// The peer can be reached again. Returns the client ids that it claims, sorted.
     pub fn unmask(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
-        self.reunited = now;
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);
-        let of_destination = self.claims.iter().filter(|e| e.destination == destination);
+        self.reunite(destination, now)
+    }
+
+    /// The same for a peer that has counted this node as down. It claims nothing while it is masked.
+    pub(crate) fn reunite(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
+        self.reunited = now;
+        let of_destination = self
+            .claims
+            .iter()
+            .filter(|e| e.destination == destination && !self.masked.contains(&destination));
         let mut back: Vec<_> = of_destination.map(|e| (e.client.clone(), e.stamp)).collect();
         back.sort();
         back
@@ -185,6 +201,27 @@ impl Registry {
         if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
             self.wills.insert(client, is_presumed);
         }
+    }
+
+    /// The same while no node is known to be out of reach.
+    pub(crate) fn note_recent_will(&mut self, client: &[u8], at: Epoch) {
+        self.forget_old_wills(at);
+        if self.recent_wills.len() < ENDED_MAX {
+            self.recent_wills.push_back((at, self.hasher.hash_one(client)));
+        }
+    }
+
+    /// A split or a stall has been noticed, so the latest wills may reach other nodes late. Returns false if there are none.
+    pub(crate) fn recall_recent_wills(&mut self, at: Epoch) -> bool {
+        self.forget_old_wills(at);
+        let recent = std::mem::take(&mut self.recent_wills);
+        let room = ENDED_MAX.saturating_sub(self.wills.len());
+        self.wills.extend(recent.iter().take(room).map(|(_, client)| (*client, false)));
+        !recent.is_empty()
+    }
+
+    fn forget_old_wills(&mut self, now: Epoch) {
+        while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
     }
 
     /// True if a claim is older than the end of the last split. The claims of that time have all come when much later ones do.

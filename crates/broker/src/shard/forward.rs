@@ -14,6 +14,7 @@ use crate::event::EventKind;
 use crate::frame::{self, Frame, HOPS_MAX, Reach};
 use crate::groups::{Candidate, GroupTargets, Pick, nth_member, shared_key};
 use crate::routes::Destination;
+use crate::will::is_of_will;
 
 impl Shard {
     /// Takes a frame that the destination `from` has sent.
@@ -51,6 +52,14 @@ impl Shard {
         let message = *canonical.message();
         if frame.head.is_burst {
             self.burst_forwarded(from, &frame, &message, fx);
+            return;
+        }
+        if let Some(stamp) = frame.head.retained
+            && is_of_will(stamp)
+            && from.is_peer()
+            && !frame.has_picks()
+            && Shard::is_outdated_will(&message, stamp, fx)
+        {
             return;
         }
         if self.wants(EventKind::Arrived) || self.wants(EventKind::Matched) {

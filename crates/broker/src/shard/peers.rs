@@ -59,6 +59,11 @@ impl Shard {
         self.pushes.give_up_on(peer);
         self.held_wills.take_back_from(Some(peer));
         self.resend_owner_checks(peer, fx);
+        if self.registry.recall_recent_wills(fx.epoch()) {
+            for (client, stamp) in self.registry.reunite(peer, fx.stamp()) {
+                self.reconcile_wills(peer, &client, stamp, fx);
+            }
+        }
         for (_, client) in self.clients.iter() {
             if let State::Fetching(fetching) = &client.state
                 && fetching.from == peer
@@ -81,6 +86,9 @@ impl Shard {
     /// A peer does not serve any more: its claims do not count, and handoffs with it end.
     pub fn peer_masked(&mut self, peer: Destination, absence: Absence, now: Now, fx: &mut impl Effects) {
         self.registry.mask(peer, absence);
+        if absence == Absence::OutOfReach {
+            self.registry.recall_recent_wills(fx.epoch());
+        }
         self.pushes.give_up_on(peer);
         self.held_wills.take_back_from(Some(peer));
         self.note_cut(now);

@@ -24,7 +24,7 @@ use crate::retained::Search;
 use crate::routes::Destination;
 use crate::session_log::{Header, encode_header};
 use crate::targets::Targets;
-use crate::will::{End, RETURN_SECS, Will, node_of};
+use crate::will::{End, RETURN_SECS, Will, is_of_will, node_of};
 
 /// Wills that one sweep sends.
 const SWEEP_MAX: usize = 4_096;
@@ -265,6 +265,8 @@ impl Shard {
             (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
         if self.registry.is_cut() {
             self.registry.note_will(client.as_bytes(), false);
+        } else if fx.interest().reaches_any_peer() {
+            self.registry.note_recent_will(client.as_bytes(), message.created);
         }
         self.source.will_of = owner;
         self.publish_own(&message, Some(End::of(&will.message)), fx);
@@ -284,6 +286,13 @@ impl Shard {
         matches!(end, End::Seen(_)).then(|| end.stamp(will, fx.retained_stamp(will.topic), false))
     }
 
+    /// True for the retained will of a peer whose client has published a later value. It would follow that value.
+    #[cold]
+    pub(super) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut impl Effects) -> bool {
+        let is_later = |known: Stamp| known > stamp && !is_of_will(known);
+        fx.retained_stamp(will.topic).is_some_and(is_later) && has_last_value(will, fx)
+    }
+
     /// Retains a will of the Raft log. All nodes write the same stamp, unless one knows a later value of the lost process.
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
         let (message, started) = (will.message.view(), self.outbox.wills.started);
@@ -291,11 +300,8 @@ impl Shard {
         // The other one of two nodes may be back with later values, although the histories have not merged yet.
         let is_gone = will.is_presumed && !(self.outbox.is_alone && fx.interest().reaches_any_peer());
         let is_last = known.filter(|known| node_of(*known) == will.node).is_some_and(|known| {
-            let (mut search, mut found) =
-                (Search { filter: message.topic, after: None, messages_left: 1, looks_left: 2 }, Vec::new());
-            fx.retained(&mut search, &mut found);
             // Another client may be the same device with a new id, and still be connected behind a split.
-            let is_own = found.first().is_some_and(|value| value.view().publisher == message.publisher);
+            let is_own = has_last_value(&message, fx);
             (known.node == started.node && known < started)
                 || (is_own && (is_gone || will.end.may_follow(known)))
         });
@@ -351,6 +357,14 @@ impl Shard {
             }
         }
     }
+}
+
+/// True if the retained value of a will's topic is from the same client id.
+fn has_last_value(will: &MessageRef<'_>, fx: &mut impl Effects) -> bool {
+    let (mut search, mut found) =
+        (Search { filter: will.topic, after: None, messages_left: 1, looks_left: 2 }, Vec::new());
+    fx.retained(&mut search, &mut found);
+    found.first().is_some_and(|value| value.view().publisher == will.publisher)
 }
 
 /// True if the Raft log keeps the will of a client outside any session.

@@ -186,6 +186,26 @@ fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
 }
 
 #[test]
+fn a_will_from_before_a_split_is_noticed_follows_no_announcement() {
+    for count in [2, 3] {
+        let nodes = Cluster::new(count);
+        let old = online(&nodes[1], "device", 0);
+        let mut near = watcher(&nodes[0], "state");
+        nodes.wait(1_000);
+        nodes.cut(&[1]);
+        drop(old);
+        nodes.wait(SETTLE_MS);
+        let mut new = online(&nodes[0], "device", 0);
+        nodes.wait(1_000);
+        nodes.heal();
+        // The subscribers of the other side have seen the will last.
+        assert_eq!(new.ended(), Some(Reason::ServerBusy), "{count} nodes");
+        let seen = Vec::from_iter(std::iter::from_fn(|| near.message_within(5_000)));
+        assert_eq!(seen.last().map(|message| message.text.as_str()), Some("online"), "{count} nodes");
+    }
+}
+
+#[test]
 fn a_persistent_subscriber_ends_with_the_true_state_of_a_device_after_a_merge() {
     for (at, expiry, returns) in (0..8).map(|bits| (bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)) {
         let nodes = Cluster::new(2);
