@@ -521,8 +521,10 @@ export const descriptions = {
     "限制发往尚未证明能够接收的地址的字节数。仅在没有伪造地址的网络中，为既不应答 REGISTER 也不应答 QoS 1 的设备关闭。",
   "Address for STOMP over WebSocket: a TCP port, or an address with a port. Without this line there is no such listener.":
     "STOMP over WebSocket 的地址：TCP 端口，或带端口的地址。没有此行则没有该监听器。",
-  "Speaks TLS on this address, with the certificates and TLS settings of `stomp.listener`.": "在此地址上使用 TLS，证书和 TLS 设置取自 `stomp.listener`。",
-  "Origins of the web pages that may connect, separated by commas. Without this line all may.": "允许连接的网页来源，以逗号分隔。没有此行则全部允许。",
+  "Speaks TLS on this address, with the certificates and TLS settings of `stomp.listener`.":
+    "在此地址上使用 TLS，证书和 TLS 设置取自 `stomp.listener`。",
+  "Origins of the web pages that may connect, separated by commas. Without this line all may.":
+    "允许连接的网页来源，以逗号分隔。没有此行则全部允许。",
   "Speaks TLS on this address.": "在此地址上使用 TLS。",
   "Address of a listener for plain UDP, such as `0.0.0.0:5683`. Without a line there is none.":
     "明文 UDP 监听器的地址，如 `0.0.0.0:5683`。未设置时没有此监听器。",

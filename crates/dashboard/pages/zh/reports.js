@@ -110,7 +110,8 @@ export const reports = {
   "The client is banned.": "客户端已被封禁。",
   "The node was short of memory, or had too many passwords to compare.": "节点内存不足，或待验证的密码过多。",
   "The node had not finished joining its cluster, or stopped.": "节点尚未完成加入集群，或已停止。",
-  "The client id is empty, too long or not allowed, or its session has another owner.": "客户端 ID 为空、过长或不被允许，或其会话属于其他所有者。",
+  "The client id is empty, too long or not allowed, or its session has another owner.":
+    "客户端 ID 为空、过长或不被允许，或其会话属于其他所有者。",
   "The CONNECT was refused: {+why}.": "CONNECT 被拒绝：{+why}。",
 
   // Steps of a message.
