@@ -132,7 +132,7 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
         "auth.ldap.filters.1.key = a\nauth.ldap.filters.1.value = b\n",
     );
     installation.file("etc/plugins/emqx_sn.conf", "mqtt.sn.predefined.topic.1 = t\n");
-    installation.file("etc/plugins/emqx_stomp.conf", "stomp.listener.ssl = on\n");
+    installation.file("etc/plugins/emqx_stomp.conf", "stomp.listener.ssl = on\nstomp.websocket = 8\n");
     installation.file("etc/plugins/emqx_coap.conf", "coap.bind.dtls.1 = 6\n");
     installation.file("etc/plugins/emqx_lwm2m.conf", "lwm2m.bind.dtls.1 = 7\n");
     let settings =

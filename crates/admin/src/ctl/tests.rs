@@ -128,7 +128,7 @@ fn json_documents_have_the_fields_of_the_rest_api() {
             "cluster join emqx@s2.emqx.io --dry-run",
             json!({
                 "node": s2, "leaves": ["emqx@s3.emqx.io"], "clients": 12, "sessions": 4, "retained": 3,
-                "delayed": 2, "backup": "/srv/emqx/data/backup"
+                "delayed": 2, "records": 0, "backup": "/srv/emqx/data/backup"
             }),
         ),
         ("clients kick c1", json!({"result": "ok"})),

@@ -185,9 +185,11 @@ fn print_warnings(settings: &Settings) {
         super::warn(&text);
     }
     let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
-    // A fault of the file ends the start, with a message of its own.
-    let of_acl =
-        auth::acl_file(settings).and_then(|file| auth::read_rules(&file).ok()).map(|file| file.warnings);
+    // A fault of the file ends the start, with a message of its own. A pipe could block here, before `emqx stop` finds the process.
+    let of_acl = auth::acl_file(settings)
+        .filter(|file| file.is_file())
+        .and_then(|file| auth::read_rules(&file).ok())
+        .map(|file| file.warnings);
     for line in exposures.chain(settings.warnings.clone()).chain(of_acl.unwrap_or_default()) {
         super::warn(&format!("WARNING: {line}"));
     }
