@@ -84,7 +84,7 @@ pub trait Effects: Sessions {
     /// The same for a stored client, whose credential is that of an earlier handshake.
     ///
     /// # Errors
-    /// Those of [`Effects::open`].
+    /// The errors are the same as for [`Effects::open`].
     fn reopen(
         &mut self,
         session: SessionId,
