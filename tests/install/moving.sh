@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: docs/guide/moving.md moves a host of EMQ X 4.4 with its users, rights and messages; then a killed node, for a cluster.
+# Test: docs/guide/migration.md moves a host of EMQ X 4.4 with its users, rights and messages; then a killed node, for a cluster.
 # Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
@@ -87,7 +87,7 @@ run_page() {
 		x1:'$ '*) compare "$command" "$said" "$@"; command=${line#'$ '} said='' examples=$((examples + 1)) ;;
 		x1:*) said+=$line$'\n' ;;
 		esac
-	done <docs/guide/moving.md
+	done <docs/guide/migration.md
 	((examples)) || fail "the page has no commands in: $section"
 }
 compare() {

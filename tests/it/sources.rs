@@ -187,7 +187,7 @@ fn another_node_resumes_a_link_and_removes_the_filters_of_the_dead_one() {
 fn a_fleet_on_two_brokers_exchanges_messages_as_the_guide_for_moving_says() {
     let node = started();
     let (_old, address) = (mosquitto(&node, ""), format!("127.0.0.1:{}", node.port(6)));
-    Example::below("../moving", "Device by device").with("old.example.com:1883", &address).run(&node);
+    Example::below("../migration", "Device by device").with("old.example.com:1883", &address).run(&node);
     let [mut moved, mut old] =
         [node.connect("moved"), far(&node, "old")].map(|side| subscribed(side, "plant/#"));
     flows(&mut old, "plant/x", &mut moved);
