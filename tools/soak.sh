@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the long tests: network splits, packet loss, twenty nodes, rolling changes, the simulation. Each result adds a line to
-# soak/report.tsv in the target directory. docs/benchmarks/cluster.md and docs/dev/reliability.md take their figures from there.
+# soak/report.tsv in the target directory. docs/dev/benchmarks/cluster.md and docs/dev/reliability.md take their figures from there.
 # It enforces the upper bounds on time that `make test` leaves out, so it needs a quiet machine.
 #
 # Usage: ROUNDS=20 SECS=600 SEEDS=100000 tools/soak.sh [timed|autoclean|heal|loss|twenty|rolling|seeds|sim ...]

@@ -1,5 +1,5 @@
 //! Endurance tests: the memory of a node stays constant, and hostile clients do not delay good ones. The tests are short by
-//! default; `LONG=1` gives the figures of docs/benchmarks/hostile-clients.md: `LONG=1 cargo test --release --test it -- endurance
+//! default; `LONG=1` gives the figures of docs/dev/benchmarks/hostile-clients.md: `LONG=1 cargo test --release --test it -- endurance
 //! --nocapture --test-threads=1`.
 
 mod crowd;

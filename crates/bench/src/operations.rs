@@ -1,4 +1,4 @@
-//! Measures upgrades, stops, drains and changes of settings in a cluster with clients. `docs/benchmarks/operations.md` has the method.
+//! Measures upgrades, stops, drains and changes of settings in a cluster with clients. `docs/dev/benchmarks/operations.md` has the method.
 
 mod changes;
 mod devices;

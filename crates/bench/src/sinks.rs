@@ -1,4 +1,4 @@
-//! Measures sinks with real servers: their cost, their rate, and their recovery from faults. `docs/benchmarks/sinks.md` has the method.
+//! Measures sinks with real servers: their cost, their rate, and their recovery from faults. `docs/dev/benchmarks/sinks.md` has the method.
 
 mod bad_devices;
 mod faults;

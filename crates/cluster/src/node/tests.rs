@@ -1002,7 +1002,7 @@ fn an_idle_cluster_of_twenty_nodes_causes_little_traffic() {
 }
 
 #[test]
-#[ignore = "figures for docs/benchmarks/cluster.md"]
+#[ignore = "figures for docs/dev/benchmarks/cluster.md"]
 fn traffic_of_idle_clusters() {
     for count in [3, 10, 20, 50, 100] {
         let (bytes, packets) = idle_traffic(count);
