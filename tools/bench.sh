@@ -32,6 +32,6 @@ if [[ ${ONLY:-sinks} == sinks ]]; then
 	[[ -z ${ONLY:-} ]] || exit 0
 fi
 [[ ${ONLY:-} != compare ]] || ONLY=
-# docs/performance.md takes its figures from this report.
+# docs/performance.md and docs/dev/benchmarks/comparison.md take their figures from this report.
 exec "$(target_dir)/release/emqx_bench" compare --ours _rel/emqx --peer mosquitto $(command -v flashmq >/dev/null && echo --peer flashmq) --peer relay ${ONLY:+--only "$ONLY"} ${ROUNDS:+--rounds "$ROUNDS"} \
 	${EMQX44:+--peer "emqx44=$EMQX44"} ${LIMIT:+--limit "$LIMIT"} --out "$(target_dir)/bench/report.md" "$@"

@@ -93,7 +93,7 @@ fn introduction(results: &Results) -> String {
         results.brokers.iter().map(|(name, version)| format!("{name} {version}")).collect();
     format!(
         "# Benchmarks\n\n- machine: {}\n- brokers: {}\n- {}\n\n\
-         `docs/performance.md` describes the method. Figures are medians of the rounds. A column `×` says how many times better {} is. \
+         `docs/dev/benchmarks/comparison.md` describes the method. Figures are medians of the rounds. A column `×` says how many times better {} is. \
          The brackets of a ratio have its spread and its number of rounds. The spread is the width of the median's 90 % confidence \
          interval, relative to the median. † marks a ratio whose spread did not fall below {:.0} %.\n",
         machine(),
