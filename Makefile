@@ -7,7 +7,7 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs site
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
@@ -92,7 +92,7 @@ stories: ## the procedures of docs/guide on real nodes under traffic; ONLY="a b"
 	@tools/setup.sh lab
 	@tools/test.sh stories $(ONLY)
 
-check: ## format, lints, licences, advisories, layout; writes nothing
+check: ## format, lints, licences, advisories, links of the site, layout; writes nothing
 	@tools/setup.sh build
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
@@ -101,6 +101,7 @@ check: ## format, lints, licences, advisories, layout; writes nothing
 	@tools/advisories.sh
 	@tools/pages.sh check
 	git ls-files '*.py' | xargs pyflakes3
+	@tools/site.sh check
 	@tools/tidy.sh
 
 fix: ## formats and applies lint suggestions
@@ -139,3 +140,7 @@ fuzz: ## each fuzz target until it has used SECONDS=n of a processor; ONLY="rule
 
 docs: ## writes the generated reference pages
 	@tools/docs.sh
+
+site: ## the manual as a site with navigation and search, in _rel/site
+	@tools/setup.sh site
+	@tools/site.sh

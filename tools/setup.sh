@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|trial|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
+# Usage: tools/setup.sh build|trial|check|site|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -241,6 +241,8 @@ promtool() {
 	rm "$to"/prometheus_*.deb "$to/usr/bin/prometheus"
 }
 
+site() { apt mkdocs mkdocs-material; }
+
 packages() { apt dpkg-dev rpm; }
 
 # Tools that build and try packages, images and charts.
@@ -291,7 +293,8 @@ build | fuzz) ;;
 unsafe) command -v valgrind >/dev/null || apt valgrind ;;
 # With the OpenSSL of the system, the first build is minutes shorter. It also works without.
 trial) pkg-config --exists openssl 2>/dev/null || (apt libssl-dev pkg-config) 2>/dev/null || true ;;
-check) deny; pages; apt pyflakes3 ;;
+check) deny; pages; site; apt pyflakes3 ;;
+site) site ;;
 rust | sinks)
 	command -v openssl >/dev/null || apt openssl
 	command -v python3 >/dev/null || apt python3
@@ -323,5 +326,5 @@ install) lab; install ;;
 containers) containers ;;
 scripts) clients; browser; lab; install; postgres ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|trial|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
+*) die "usage: tools/setup.sh build|trial|check|site|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
 esac

@@ -1,0 +1,103 @@
+# The manual as a site: `make site`. Each page for users needs an entry in `nav`; tools/site_hooks.py adds those of docs/dev.
+site_name: FlockMQ
+use_directory_urls: false
+hooks: [tools/site_hooks.py]
+
+theme:
+  name: material
+  font: false # the theme would load its fonts from another host
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default, toggle: { icon: material/weather-night, name: Dark } }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, toggle: { icon: material/weather-sunny, name: Light } }
+
+markdown_extensions:
+  - pymdownx.superfences
+  - pymdownx.tasklist
+  - toc: { permalink: true }
+
+nav:
+  - Start: index.md
+  - How it works: how-it-works.md
+  - Tutorial: tutorial.md
+  - Install:
+      - guide/install.md
+      - guide/kubernetes.md
+      - guide/sizing.md
+      - guide/production.md
+      - guide/upgrade.md
+      - guide/upgrade-without-loss.md
+  - Migration:
+      - guide/migration.md
+      - differences.md
+  - MQTT:
+      - guide/mqtt-features.md
+      - guide/sessions.md
+      - guide/listeners.md
+      - guide/topic-rewriting.md
+  - Security:
+      - guide/authentication.md
+      - guide/acl.md
+      - guide/back-ends.md
+      - guide/bans.md
+  - Cluster:
+      - guide/cluster.md
+      - guide/discovery.md
+      - guide/load-balancers.md
+      - guide/draining.md
+  - Integration:
+      - guide/rules.md
+      - guide/web-hooks.md
+      - guide/delivery.md
+      - guide/buffers.md
+      - guide/bridges.md
+      - guide/sources.md
+      - guide/cluster-links.md
+      - guide/hook-servers.md
+  - Kafka and databases:
+      - guide/sinks.md
+      - guide/sinks/kafka.md
+      - guide/sinks/postgresql.md
+      - guide/sinks/mysql.md
+      - guide/sinks/clickhouse.md
+      - guide/sinks/sql.md
+      - guide/sinks/influxdb.md
+      - guide/sinks/redis.md
+      - guide/sinks/mongodb.md
+      - guide/sinks/rabbitmq.md
+      - guide/sinks/s3.md
+      - guide/sinks/files.md
+  - Other protocols:
+      - guide/gateways.md
+      - guide/mqtt-sn.md
+      - guide/stomp.md
+      - guide/coap.md
+      - guide/lwm2m.md
+      - guide/lwm2m-commands.md
+      - guide/dtls.md
+  - Operation:
+      - guide/dashboard.md
+      - guide/http-api.md
+      - guide/monitoring.md
+      - guide/backup.md
+      - guide/settings.md
+      - guide/plugins.md
+  - Troubleshooting:
+      - guide/alarms.md
+      - guide/clients.md
+      - guide/tracing.md
+      - guide/cluster-troubleshooting.md
+      - guide/session-recovery.md
+  - Reference:
+      - guarantees.md
+      - limits.md
+      - performance.md
+      - reference/settings.md
+      - reference/emqx_ctl.md
+      - reference/rest-api.md
+      - reference/rule-sql.md
+      - reference/rule-actions.md
+      - reference/metrics.md
+  - 中文:
+      - guide/cluster.zh.md
+      - guide/discovery.zh.md
+      - guide/cluster-troubleshooting.zh.md

@@ -1,0 +1,111 @@
+"""Hooks for MkDocs. They make links work as in the repository, and warn of broken links and of pages outside the navigation."""
+import json
+import logging
+import os
+import re
+from html import unescape
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.structure.files import File, Files
+from mkdocs.structure.nav import Navigation
+from mkdocs.structure.pages import Page
+
+ROOT = Path(__file__).resolve().parent.parent
+DOCS = ROOT / "docs"
+# The folder of the site for linked files from outside docs/.
+OUTSIDE = "repository/"
+# Matches code too, without groups, so that no link is found within code.
+LINK = re.compile(r"```.*?```|`[^`\n]*`|\[((?:[^][`]|`[^`\n]*`)*)\]\((?![a-z]+:)([^\s)#]+)(#[^\s)]*)?\)", re.S)
+
+log = logging.getLogger("mkdocs.hooks")
+
+
+def github_anchor(heading: str, separator: str) -> str:
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", separator)
+
+
+def link_target(page: Path, link: str) -> Path:
+    """Returns the linked path, or the README of a linked folder that has one."""
+    target = (page.parent / unquote(link)).resolve()
+    return target / "README.md" if (target / "README.md").is_file() else target
+
+
+def site_path(source: Path) -> str:
+    return str(source.relative_to(DOCS)) if source.is_relative_to(DOCS) else OUTSIDE + str(source.relative_to(ROOT))
+
+
+def folder_navigation(folder: Path) -> list[object]:
+    pages = sorted(folder.glob("*.md"), key=lambda page: (page.name != "README.md", page.name))
+    sections = {"Decisions" if child.name == "adr" else child.name.capitalize(): folder_navigation(child)
+                for child in sorted(folder.iterdir()) if child.is_dir()}
+    return [*map(site_path, pages), *({title: entries} for title, entries in sections.items() if entries)]
+
+
+def on_config(config: MkDocsConfig) -> None:
+    config.mdx_configs["toc"]["slugify"] = github_anchor
+    config.nav.append({"Development": folder_navigation(DOCS / "dev")})
+
+
+def on_files(files: Files, config: MkDocsConfig) -> None:
+    """Adds the files outside docs/ that pages link to, and the files that those link to."""
+    unread = [Path(file.abs_src_path) for file in files.documentation_pages()]
+    while unread:
+        page = unread.pop()
+        for target in (link_target(page, link[2]) for link in LINK.finditer(page.read_text("utf-8")) if link[2]):
+            if target.is_file() and target.is_relative_to(ROOT) and not files.get_file_from_path(site_path(target)):
+                file = File(site_path(target), str(ROOT), config.site_dir, config.use_directory_urls)
+                file.abs_src_path = str(target)
+                files.append(file)
+                if file.is_documentation_page():
+                    unread.append(target)
+
+
+def on_nav(nav: Navigation, files: Files, config: MkDocsConfig) -> None:
+    listed = {page.file.src_uri for page in nav.pages}
+    for file in files.documentation_pages():
+        if file.src_uri not in listed and not file.src_uri.startswith(OUTSIDE):
+            log.warning(f"docs/{file.src_uri} is missing from `nav` in mkdocs.yml")
+
+
+def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
+    """Points each link at the place of its target in the site. A link to a folder without a README becomes plain text."""
+    def rewrite(link: re.Match[str]) -> str:
+        if not link[2]:
+            return link[0]
+        target = link_target(Path(page.file.abs_src_path), link[2])
+        if not target.exists() or not target.is_relative_to(ROOT):
+            return link[0]
+        if target.is_dir():
+            return link[1]
+        return f"[{link[1]}]({os.path.relpath(site_path(target), os.path.dirname(page.file.src_uri) or '.')}{link[3] or ''})"
+
+    return LINK.sub(rewrite, markdown)
+
+
+def check_links(site: Path) -> None:
+    """Checks the links in the text of the built pages. MkDocs 1.4 checks no anchors."""
+    pages = {page: page.read_text("utf-8") for page in site.rglob("*.html")}
+    for page, html in pages.items():
+        text = html.partition("<article")[2].partition("</article>")[0]
+        for link in re.findall(r'<(?:a|img) [^>]*?(?:href|src)="([^"]*)"', text):
+            url = urlsplit(unescape(link))
+            if url.scheme or url.netloc:
+                continue
+            target = (page.parent / unquote(url.path)).resolve() if url.path else page
+            if not target.is_file() or (url.fragment and target in pages and f' id="{unquote(url.fragment)}"' not in pages[target]):
+                log.warning(f"{page.relative_to(site)}: the link {link} is broken")
+
+
+def limit_search(index_file: Path) -> None:
+    """Removes the decision records and the changelog from the search, as they also describe earlier releases."""
+    index = json.loads(index_file.read_text("utf-8"))
+    index["docs"] = [entry for entry in index["docs"] if not entry["location"].startswith(("dev/adr/", OUTSIDE + "CHANGELOG"))]
+    index_file.write_text(json.dumps(index), "utf-8")
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    site = Path(config.site_dir).resolve()
+    check_links(site)
+    limit_search(site / "search/search_index.json")
