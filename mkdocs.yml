@@ -8,7 +8,7 @@ theme:
   font: false # the theme would load its fonts from another host
   palette:
     - { media: "(prefers-color-scheme: light)", scheme: default, toggle: { icon: material/weather-night, name: Dark } }
-    - { media: "(prefers-color-scheme: dark)", scheme: slate, toggle: { icon: material/weather-sunny, name: Light } }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue, toggle: { icon: material/weather-sunny, name: Light } }
 
 markdown_extensions:
   - pymdownx.superfences
@@ -22,7 +22,6 @@ nav:
   - Install:
       - guide/install.md
       - guide/kubernetes.md
-      - guide/sizing.md
       - guide/production.md
       - guide/upgrade.md
       - guide/upgrade-without-loss.md
