@@ -12,7 +12,7 @@ if [[ ${1:-} == check ]]; then
 	trap 'rm -rf "$to"' EXIT
 fi
 
-# Debian's MkDocs has the theme, which another one on the PATH may lack. --quiet would hide the warnings from --strict.
+# Debian's MkDocs has the theme, which another one on the PATH may lack.
 export PATH=/usr/bin:$PATH PYTHONDONTWRITEBYTECODE=1
 quiet "the site has faults" mkdocs build --strict --site-dir "$to"
 [[ ${1:-} == check ]] || echo "site: run \`python3 -m http.server -b 127.0.0.1 -d _rel/site\`, and open http://127.0.0.1:8000"

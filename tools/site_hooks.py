@@ -84,6 +84,11 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
     return LINK.sub(rewrite, markdown)
 
 
+def on_page_content(html: str, page: Page, config: MkDocsConfig, files: Files) -> str:
+    """Unescapes `|` in the code of table cells, as GitHub does."""
+    return re.sub(r"<td>.*?</td>", lambda cell: cell[0].replace("\\|", "|"), html)
+
+
 def check_links(site: Path) -> None:
     """Checks the links in the text of the built pages. MkDocs 1.4 checks no anchors."""
     pages = {page: page.read_text("utf-8") for page in site.rglob("*.html")}
